@@ -1,4 +1,4 @@
-/** The simulator as a program: seeds or a script in, a verdict and a digest out. */
+/** Entry point of the simulator's bundle: runs the command line and sets the exit status. */
 import { exitOnClosedPipe } from "./cli/closed-pipe.ts";
 import { runLine } from "./cli/commands.ts";
 

@@ -1,4 +1,4 @@
-/** Scripts as fast-check makes and shrinks them: fewer lines, earlier times, smaller numbers. */
+/** A fast-check arbitrary for simulator scripts. It shrinks towards fewer lines, earlier times and smaller numbers. */
 import * as fc from "fast-check";
 import { FEATURES } from "../../kernel/features/feature.ts";
 import { TRAFFIC } from "../network/network.ts";
@@ -21,7 +21,7 @@ import { MILLISECOND, SECOND } from "../world/timeline.ts";
 export type ScriptBounds = {
   readonly nodesMax: number;
   readonly linesMax: number;
-  /** Milliseconds. */
+  /** Latest time at which a line may be scheduled, in milliseconds. */
   readonly lengthMs: number;
 };
 
@@ -60,7 +60,10 @@ export function arbitraryScript(bounds: ScriptBounds = DEFAULT_BOUNDS): fc.Arbit
     .map(withText);
 }
 
-/** fast-check prints it as the text that `replay` takes. Code that copies or compares the script does not see that text. */
+/**
+ * Makes fast-check print the script in the syntax that `replay` accepts. The method is not enumerable, so copies and
+ * comparisons ignore it.
+ */
 function withText(script: Script): Script {
   const text = (): string => `\n${printScript(script)}`;
   return Object.defineProperty({ ...script }, fc.toStringMethod, { value: text, enumerable: false });
@@ -77,8 +80,9 @@ function withMode(verb: Verb, append: boolean): Verb {
 }
 
 /**
- * The verb in a cluster of `nodes` servers: uploads go to existing servers, and a server that joins lists some of them. A
- * server with an empty peer file, or an upload that reaches only a server that no peer lists, never converges with the others.
+ * Adapts a verb to a cluster of `nodes` servers: uploads go to existing servers, and a joining server lists existing
+ * peers. Otherwise the cluster could never converge, because a server would have an empty peer file or an upload would
+ * reach only a server that no peer lists.
  */
 function within(verb: Verb, nodesMax: number, nodes: number): Verb {
   const folded = (names: readonly string[]): readonly string[] => [
@@ -100,7 +104,8 @@ function arbitraryVerb(nodesMax: number): fc.Arbitrary<Verb> {
     nth: whole(1, 3),
     call: fc.option(fc.record({ name: anyCall, nth: whole(1, 20) })),
     delay: time(2_000),
-    // A server that joins exists from then on, whenever that is: the meaning of later lines must not depend on it.
+    // Exclude `join`: a trigger fires at an unknown time, and later lines must not depend on whether the new server
+    // exists yet.
     deed: deed.filter((each) => each.kind !== "join"),
   });
   return fc.oneof({ weight: 5, arbitrary: deed }, { weight: 1, arbitrary: when });

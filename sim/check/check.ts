@@ -1,4 +1,9 @@
-/** One script judged: run, run again where that is asked, and made smaller when it goes wrong. Plain data comes out. */
+/**
+ * Runs one script and reports the result. On request, it runs the script twice to check determinism, and shrinks it if
+ * it violates an invariant.
+ *
+ * The report is plain data, because it is sent between processes. Many of its field names also appear in result files.
+ */
 import type { Crypto } from "../digest/crypto.ts";
 import { countOf } from "./counts.ts";
 import { firstDifference, SHUFFLE } from "./difference.ts";
@@ -14,69 +19,73 @@ import type { Recording } from "../view/recording.ts";
 export type Finding = {
   readonly digest: string;
   readonly steps: number;
-  /** Virtual microseconds. */
+  /** Simulated duration of the run, in microseconds. */
   readonly time: number;
-  /** Paths whose winner no server could have any more. */
+  /** Number of paths exempt from the convergence check because faults made their newest version unavailable. */
   readonly excused: number;
-  /** How often for which reason. */
+  /** Number of exempt paths, by reason. */
   readonly excuses: Counts;
-  /** Virtual microseconds from the healing until all was well; null when it never was. */
+  /** Simulated microseconds from the end of the faults to convergence, or null if the cluster never converged. */
   readonly convergedAfter: number | null;
-  /** How often each trace mark and each sight was seen: what the run was about. */
+  /** Number of occurrences of each trace event, and of each rare situation that the simulator observed. */
   readonly marks: Readonly<Record<string, number>>;
-  /** How often each kind of fault hit, and each in each phase of a server. */
+  /** Number of faults that took effect, by kind. `cells` breaks them down by the phase that the server was in. */
   readonly faults: Counts;
   readonly cells: Counts;
-  /** What was sent, and how near its uploads came to the least time, where a line has a bound. */
+  /** Bytes sent. `efficiencies` holds the ratio of minimum to actual time for each upload over rate-limited links. */
   readonly traffic: Traffic;
   readonly efficiencies: readonly number[];
-  /** Enough was said before the first fault hit. */
+  /** True if there was enough traffic before the first fault for the run to count towards the failure rate. */
   readonly isValid: boolean;
-  /** Lines that met nothing they could change. */
+  /** Script lines that had no effect. */
   readonly idle: readonly string[];
-  /** Virtual microseconds of all servers together. */
+  /** Simulated microseconds, summed over all servers. */
   readonly serverTime: number;
   readonly script: string;
-  /** Of another protocol. */
+  /** Present only if a custom protocol (`--cast`) was tested. */
   readonly own?: Own;
-  /** Where they were asked for. */
+  /** Datagram and byte counts, present only if `CheckOptions.sent` was set. */
   readonly sent?: Sent;
-  /** The digest of what happened before a moment. */
+  /** Digest of the events before the time `CheckOptions.past`. */
   readonly past?: string;
   readonly trace?: readonly string[];
   readonly story?: readonly string[];
   readonly recording?: Recording;
+  /** The invariant violation or nondeterminism that was found, or null if the run passed. */
   readonly trouble: Trouble | null;
 };
 
-/** What was judged of another protocol: the names of its promises, and whether it has uploads. */
+/** The checks that ran on a custom protocol. `promises` lists the names of the invariants that it exports. */
 export type Own = { readonly promises: readonly string[]; readonly hasUploads: boolean };
 
-/** What machines sent, whatever arrived of it: datagrams, and bytes of datagrams and frames. */
+/** Number of datagrams sent, and total bytes of datagrams and frames, including those that were lost. */
 export type Sent = { readonly datagrams: number; readonly bytes: number };
 
 export type Trouble =
   | {
       readonly kind: "violation";
       readonly failure: Failure;
-      /** What happened last, a few lines an event. */
+      /** The last events before the violation, formatted for display. */
       readonly events: readonly string[];
-      /** A script with fewer lines and the same violation; null when there is none. */
+      /** A smaller script that violates the same invariant, or null if none was found. */
       readonly shrunk: string | null;
     }
-  /** `where`: the event at which the two runs part, when they do so again. */
+  /**
+   * `again` is the digest of the second run. `where` describes the first differing event, if the difference is
+   * reproducible.
+   */
   | { readonly kind: "nondeterminism"; readonly again: string; readonly where: string | null };
 
 export type CheckOptions = {
   readonly crypto: Crypto;
-  /** Runs it twice and compares what was done, and what the machines knew after each event. */
+  /** Runs the script twice, and compares the effects and the states of the two runs. */
   readonly twice: boolean;
-  /** False: a run that is not compared with another one is counted and not hashed, which takes a sixth less time. */
+  /** Set to false to skip hashing the trace, which saves a sixth of the time. Ignored if `twice` is set. */
   readonly hashed?: boolean;
-  /** Runs that may be spent on a smaller script. */
+  /** Maximum number of runs to spend on shrinking a failing script. */
   readonly shrinkRunsMax: number;
   readonly sent?: boolean;
-  /** Virtual microseconds: the digest of what happens before is wanted. */
+  /** Requests the digest of all events before this simulated time, in microseconds. */
   readonly past?: number;
 };
 
@@ -109,7 +118,7 @@ export function check(script: Script, cast: Cast, options: CheckOptions): Findin
       marks[mark] = (marks[mark] ?? 0) + 1;
     },
   });
-  // A failure is shown with its last events and its digest.
+  // A failure report needs the last events and the digest, so repeat the run with hashing enabled.
   if (counted && outcome.failure !== null) return check(script, cast, { ...options, hashed: true });
   const { digest, steps, time, convergedAfter } = outcome;
   return {
@@ -146,8 +155,8 @@ export function check(script: Script, cast: Cast, options: CheckOptions): Findin
 }
 
 /**
- * The second run shares nothing with the first, so that a memory between runs shows as well, and takes its servers in
- * another order.
+ * Runs the script again and returns a failure if the two runs differ. The second run shares no caches with the first,
+ * which exposes state that leaks between runs. It also creates the servers in a different order.
  */
 function difference(script: Script, cast: Cast, first: Crypto, digest: string, sum: number): Trouble | null {
   const crypto = first.afresh();
@@ -157,10 +166,13 @@ function difference(script: Script, cast: Cast, first: Crypto, digest: string, s
   return { kind: "nondeterminism", again, where: firstDifference(script, cast, crypto) };
 }
 
-/** Events from one look at a state to the next: what makes runs differ stays in a state, or shows in what is done. */
+/**
+ * Number of events between state samples. Sampling suffices, because a divergence persists in the state or appears in
+ * an effect.
+ */
 const STATE_EACH = 4;
 
-/** What the machines knew after every few events, as a number. */
+/** Returns a trace reader that folds periodic samples of the state machines' state into one checksum. */
 function createStates(): { readonly reader: TraceReader; sum(): number } {
   let sum = 0;
   let events = 0;

@@ -1,4 +1,4 @@
-/** Counts by name. */
+/** Helpers for named counters: tallying, summing and formatting. */
 import type { Counts } from "../run/tally.ts";
 
 export function countOf(words: readonly string[]): Counts {
@@ -12,7 +12,7 @@ export function sumOf(each: readonly Counts[]): Counts {
   return total;
 }
 
-/** `a 2, b 1`, sorted by name; empty where there are none. */
+/** Formats counters as `a 2, b 1`, sorted by name. Returns an empty string if there are none. */
 export function printCounts(counts: Counts): string {
   const sorted = Object.entries(counts).toSorted(([a], [b]) => (a < b ? -1 : 1));
   return sorted.map(([name, count]) => `${name} ${count}`).join(", ");

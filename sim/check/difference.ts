@@ -1,4 +1,6 @@
-/** Where two runs of one script part: the first event that is not the same in both, and the field of it. */
+/**
+ * Locates nondeterminism: finds the first event, and the field within it, at which two runs of the same script diverge.
+ */
 import type { Crypto } from "../digest/crypto.ts";
 import { runScript } from "../run/run.ts";
 import { printTime } from "../script/print-time.ts";
@@ -7,17 +9,17 @@ import type { Cast } from "../run/participants.ts";
 import { type Known, stateCopy } from "../digest/state-digest.ts";
 import { type Moment, printMoment } from "../digest/trace.ts";
 
-/** Any number above 0; the runs of a check differ by it alone. */
+/** Shuffle seed for the second run of a determinism check. Any positive number works. */
 export const SHUFFLE = 1;
 
 type Step = { readonly moment: Moment; readonly hash: number; readonly state: number };
 type Parting = { readonly at: number; readonly moment: Moment; readonly knows: unknown };
 
 /**
- * Runs it twice, the second time with its servers made and listed in another order, which must change nothing, and
- * compares each event, what it brought about, and what the machine then knows.
+ * Runs the script twice, and compares each event, its effects and the resulting state. The second run creates and lists
+ * the servers in a different order, which must not change the behaviour.
  *
- * @returns the place in words, or null when the runs were the same
+ * @returns a description of the first divergence, or null if the runs are identical
  */
 export function firstDifference(script: Script, cast: Cast, crypto: Crypto): string | null {
   const first = stepsOf(script, cast, crypto);
@@ -48,7 +50,7 @@ function stepsOf(script: Script, cast: Cast, crypto: Crypto): readonly Step[] {
   return steps;
 }
 
-/** The second run, up to the first event that the first run did not have in the same way. */
+/** Performs the second run, and records the first event that differs from the first run. */
 function partingFrom(first: readonly Step[], script: Script, cast: Cast, crypto: Crypto) {
   let parting: Parting | null = null;
   let steps = 0;
@@ -72,7 +74,7 @@ function partingFrom(first: readonly Step[], script: Script, cast: Cast, crypto:
   return { parting: parting as Parting | null, steps };
 }
 
-/** The first run once more, to look at what was known when the runs parted. */
+/** Repeats the first run to capture its state at the divergence, and returns the name of the field that differs. */
 function fieldOfState({ at, knows }: Parting, script: Script, cast: Cast, crypto: Crypto): string {
   let steps = 0;
   let field = "earlier state that no event shows";
@@ -102,12 +104,12 @@ function printed(moment: Moment): string {
 
 export type Difference = {
   readonly path: readonly string[];
-  /** What stands there. */
+  /** The two differing values found at `path`. */
   readonly left: unknown;
   readonly right: unknown;
 };
 
-/** The first place at which two values are not the same; null when they are. */
+/** Returns the first difference between two values, or null if they are deeply equal. */
 export function differenceOf(left: unknown, right: unknown): Difference | null {
   if (Object.is(left, right)) return null;
   if (typeof left !== "object" || typeof right !== "object" || left === null || right === null) {
@@ -131,7 +133,7 @@ export function differenceOf(left: unknown, right: unknown): Difference | null {
   return null;
 }
 
-const IGNORED = ["cause", "id"]; // numbers of this run, not of what happened
+const IGNORED = ["cause", "id"]; // event IDs are bookkeeping, not behaviour
 
 function entriesOf(value: object): readonly (readonly [name: string, value: unknown])[] {
   if (value instanceof Map) return Array.from(value.entries(), ([key, each]) => [String(key), each]);

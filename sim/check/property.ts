@@ -1,10 +1,10 @@
 /**
- * The promises as a property of fast-check: whatever is done to a cluster, the oracle is content. A counterexample is a
- * script, and its message has the text, which `npm run sim -- replay` takes as it is.
+ * Exposes the simulator's invariants as a fast-check property: no generated script may violate any of them. The error
+ * message of a counterexample contains the script, which `npm run sim -- replay` accepts unchanged.
  *
  *   fc.assert(scriptProperty(kernelCast), { numRuns: 100 });
  *   fc.assert(fc.property(arbitraryScript({ nodesMax: 3, linesMax: 6, lengthMs: 9_000 }), (script) => {
- *     keepPromises(script, kernelCast);
+ *     assertInvariants(script, kernelCast);
  *   }));
  */
 import * as fc from "fast-check";
@@ -20,19 +20,22 @@ export class BrokenPromise extends Error {
 
   constructor(script: Script, failure: Failure) {
     super(`${failure.detail}\n\n// fails: ${failure.code}\n${printScript(script)}`);
-    this.name = "BrokenPromise";
+    this.name = "InvariantViolationError";
     this.script = script;
     this.failure = failure;
   }
 }
 
-/** @throws BrokenPromise */
+/** Runs the script, and throws `BrokenPromise` if it violates an invariant. */
 export function keepPromises(script: Script, cast: Cast, crypto?: Crypto): void {
   const { failure } = runScript(script, cast, crypto === undefined ? {} : { crypto });
   if (failure !== null) throw new BrokenPromise(script, failure);
 }
 
-/** `crypto` is shared by all runs: what was digested once is not digested again. */
+/**
+ * Returns the property that every script satisfies all invariants. Runs share `crypto`, so that they reuse its cached
+ * digests.
+ */
 export function scriptProperty(
   cast: Cast,
   { bounds, crypto = createCrypto() }: { readonly bounds?: ScriptBounds; readonly crypto?: Crypto } = {},
@@ -41,19 +44,19 @@ export function scriptProperty(
 }
 
 export type Search = {
-  /** Scripts that are tried before any fails. */
+  /** Maximum number of scripts to try. */
   readonly runs: number;
-  /** Of fast-check: equal ones try equal scripts. */
+  /** Seed for fast-check. The same seed generates the same scripts. */
   readonly seed: number;
   readonly bounds?: ScriptBounds;
   readonly crypto?: Crypto;
 };
 
-/** The script that fast-check ends with, and how it fails; null when none fails. */
+/** Returns the shrunk failing script with its failure, or null if every script passes. */
 export function counterexampleOf(cast: Cast, { runs, seed, ...more }: Search): BrokenPromise | null {
   const details = fc.check(scriptProperty(cast, more), { numRuns: runs, seed });
   if (!details.failed) return null;
   const { errorInstance } = details;
   if (errorInstance instanceof BrokenPromise) return errorInstance;
-  throw errorInstance; // the simulator itself
+  throw errorInstance; // a bug in the simulator itself
 }

@@ -1,14 +1,14 @@
 /**
- * A smaller script that still goes wrong in the same way: lines are taken away, many at once and then one by one, then
- * servers, then what single lines say is made smaller or sooner, until nothing more can go.
+ * Shrinks a failing script to a smaller one that fails in the same way. It removes lines, first in large chunks and
+ * then individually, then removes servers, then simplifies each line. It repeats these steps until none succeeds.
  */
 import { LIMIT_NAMES } from "../plan/knobs.ts";
 import { type Deed, DEFAULT_DEADLINE, type Line, type Script, type Verb } from "../script/script.ts";
 import { MILLISECOND } from "../world/timeline.ts";
 
 /**
- * @param fails    whether a script still goes wrong in the same way; called at most `runsMax` times
- * @returns a script that fails and from which no single line can go, unless the calls were used up before
+ * @param fails returns true if a candidate script still fails in the same way; called at most `runsMax` times
+ * @returns a failing script from which no single line can be removed, unless `runsMax` was reached first
  */
 export function shrinkScript(script: Script, fails: (smaller: Script) => boolean, runsMax: number): Script {
   let best = script;
@@ -21,7 +21,7 @@ export function shrinkScript(script: Script, fails: (smaller: Script) => boolean
     return true;
   };
 
-  /** True when something went. */
+  /** Tries to remove each chunk of `size` lines. Returns true if any chunk was removed. */
   function pass(size: number): boolean {
     let shorter = false;
     let from = 0;
@@ -47,7 +47,7 @@ export function shrinkScript(script: Script, fails: (smaller: Script) => boolean
     if (turn !== undefined) accept({ ...best, cluster });
   }
 
-  /** Bounds as they usually are: all at once, or each by itself. */
+  /** Tries to restore the default limits, first all at once and then one at a time. */
   function usualLimits(): void {
     const { limits, ...cluster } = best.cluster;
     if (limits === undefined || accept({ ...best, cluster })) return;
@@ -57,7 +57,7 @@ export function shrinkScript(script: Script, fails: (smaller: Script) => boolean
     }
   }
 
-  /** Each line by itself: the first of its simpler forms that still fails. */
+  /** Replaces each line with the first of its simpler variants that still fails. Returns true if any line changed. */
   function simpler(): boolean {
     let shorter = false;
     for (let at = 0; at < best.lines.length; at++) {
@@ -78,7 +78,7 @@ export function shrinkScript(script: Script, fails: (smaller: Script) => boolean
   lessBusy();
   usualLimits();
   for (let size = Math.ceil(best.lines.length / 2); size > 1; size = Math.ceil(size / 2)) pass(size);
-  // With fewer servers or simpler lines others may have become useless.
+  // Repeat until nothing changes, because removing a server or simplifying a line can make other lines unnecessary.
   for (let shorter = true; shorter; ) {
     while (pass(1));
     const fewer = fewerServers();
@@ -141,7 +141,7 @@ function simplerDeeds(verb: Deed): readonly Deed[] {
   }
 }
 
-/** One form for each of these options that the verb has. */
+/** Returns one copy of `verb` for each of the given options that it has, with that option removed. */
 function without<Of extends Deed>(verb: Of, ...options: readonly (keyof Of)[]): readonly Of[] {
   return options.flatMap((option) => {
     const { [option]: value, ...plain } = verb;

@@ -1,9 +1,9 @@
-/** Ends the simulator quietly when the reader of its output closes the pipe, as `head` does. */
+/** Exits quietly when the reader of the simulator's output closes the pipe, as `head` does. */
 import { EXIT } from "./command.ts";
 import { afterBuilds } from "./pack.ts";
 
 /**
- * The exit status is not 0, because the run is unfinished.
+ * Installs the EPIPE handler. It exits with a non-zero status, because the run is unfinished.
  * @returns a function that removes the handler
  */
 export function exitOnClosedPipe(): () => void {

@@ -1,6 +1,8 @@
-/** A command of the simulator is one table: its help, the reading of its command line and the type of its values follow from it. */
+/**
+ * Declarative command definitions. A command's help text, argument parser and option types all derive from one table.
+ */
 
-/** A wrong command line, or one that is understood and cannot be done. */
+/** An invalid command line, or a request that cannot be carried out. The process exits with status 64. */
 export class Usage extends Error {}
 
 /** Exit statuses, documented in `docs/dev/simulator.md`. */
@@ -18,15 +20,15 @@ export function say(text: string): void {
   process.stdout.write(`${text}\n`);
 }
 
-/** @throws Usage, with the name of the option, where the text is no such value */
+/** Parses an option's value. Throws a `Usage` that names the option if the text is invalid. */
 export type Read<Value> = (option: string, text: string) => Value;
 
 export type Option<Value> = {
-  /** Its value in the help; null for an option that takes none. */
+  /** Placeholder for the value in the help text, or null for a flag that takes no value. */
   readonly shown: string | null;
   readonly about: string;
   readonly isNeeded?: true;
-  /** @param text  undefined when the option is not given */
+  /** @param text the option's value, or undefined if the option was not given */
   readonly read: (option: string, text: string | undefined) => Value;
 };
 
@@ -38,7 +40,7 @@ export function optional<Value>(shown: string, read: Read<Value>, about: string)
   return { shown, about, read: (option, text) => (text === undefined ? null : read(option, text)) };
 }
 
-/** The help shows the value that counts when the option is not given. */
+/** Declares an option with a default value, which is also displayed in the help text. */
 export function usually<Value>(shown: string, read: Read<Value>, about: string): Option<Value> {
   return {
     shown,
@@ -56,7 +58,7 @@ export function needed<Value>(shown: string, read: Read<Value>, about: string): 
 
 type Options = Readonly<Record<`--${string}`, Option<unknown>>>;
 
-/** The value of `--first` is `first`; `words` are no options. */
+/** The parsed values of an option table: `--first` becomes `first`, and `words` holds the positional arguments. */
 export type Values<Table extends Options> = {
   readonly [Key in keyof Table as Key extends `--${infer Name}` ? Name : never]: Table[Key] extends Option<
     infer Value
@@ -69,9 +71,9 @@ type Spec<Table extends Options> = {
   /** One line for the list of commands. */
   readonly summary: string;
   readonly about: string;
-  /** Arguments that follow the name of the command. */
+  /** Example invocations, each given as the arguments after the command name. */
   readonly examples?: readonly string[];
-  /** As the help shows them, and the fewest and the most. */
+  /** Positional arguments: their placeholder in the help text, and their minimum and maximum number. */
   readonly words?: readonly [shown: string, least: number, most: number];
   readonly options: Table;
 };
@@ -80,7 +82,7 @@ export type Command = {
   readonly summary: string;
   readonly examples: readonly string[];
   readonly usage: (name: string) => string;
-  /** @throws Usage */
+  /** Parses the arguments, and throws `Usage` if they are invalid. */
   readonly prepare: (line: readonly string[], name: string) => Prepared;
 };
 
@@ -88,9 +90,9 @@ export type Prepared = { readonly asked: unknown; run(): Promise<number> };
 
 export function command<Table extends Options, More extends object = object>(
   spec: Spec<Table> & {
-    /** Values that follow from several options. @throws Usage where they do not go together */
+    /** Computes values that depend on several options. Throws `Usage` if the options conflict. */
     readonly derive?: (values: Values<Table>) => More;
-    /** @returns the exit status */
+    /** Runs the command and returns its exit status. */
     readonly run: (asked: Values<Table> & More) => Promise<number> | number;
   },
 ): Command {
@@ -162,7 +164,7 @@ function usageOf({ about, examples = [], words, options }: Spec<Options>, name: 
   ].join("\n\n");
 }
 
-/** A titled, indented block of help text, or nothing if there are no lines. */
+/** Formats a titled, indented block of help text. Returns an empty list if there are no lines. */
 export function helpSection(title: string, lines: readonly string[]): readonly string[] {
   return lines.length === 0 ? [] : [[`${title}:`, ...lines].join("\n  ")];
 }

@@ -1,4 +1,4 @@
-/** All commands by name, and the one that a command line asks for. */
+/** The table of simulator commands, and the dispatcher that selects and runs one from the command line. */
 import { gaps, mutants } from "./bugs/mutants.ts";
 import { type Command, EXIT, helpSection, type Prepared, Usage } from "./command.ts";
 import { compare } from "./compare.ts";
@@ -28,10 +28,10 @@ export const COMMANDS: ReadonlyMap<string, Command> = new Map(
 export type ParsedArguments =
   | ({ readonly kind: "command"; readonly name: string } & Prepared)
   | { readonly kind: "help"; readonly text: string }
-  /** `of`: the command whose line is wrong, as far as there is one. */
+  /** A usage error. `of` is the name of the command, or null if none was recognised. */
   | { readonly kind: "wrong"; readonly what: string; readonly of: string | null };
 
-/** @returns the exit status */
+/** Runs the command that the arguments select, and returns its exit status. */
 export async function runLine(line: readonly string[]): Promise<number> {
   const parsed = parseArguments(line);
   if (parsed.kind === "wrong") return refuse(parsed.what, parsed.of);

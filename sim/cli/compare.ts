@@ -1,4 +1,4 @@
-/** `compare`: the same seeds under two sets of parameters. */
+/** The `compare` command: runs the same seeds with two sets of parameters, and prints paired statistics. */
 import { DEFAULT_LIMITS, type Limits } from "../../kernel/config.ts";
 import type { Finding } from "../check/check.ts";
 import { comparePairs, type Paired } from "../measure/paired.ts";
@@ -32,7 +32,7 @@ checkout) or cast=FILE (another protocol).`,
   },
   async run({ a, b, seeds, marks, rows, jobs }) {
     const variants = [a ?? variantOf("--a", ""), b] as const;
-    // Without a seed both are packed: a variant that does not fit is refused at once.
+    // Bundle both variants before running any seed, so that an invalid variant is rejected immediately.
     for (const variant of variants) await findingsOf(variant, []);
     const found = [await measure(variants[0], seeds, jobs), await measure(b, seeds, jobs)] as const;
     const measures = measuresOf(marks ?? []);
@@ -51,7 +51,7 @@ export type Variant = {
   readonly cast: string | null;
 };
 
-/** @throws Usage */
+/** Parses `NAME=VALUE,...` into a set of parameters. Throws `Usage` if it is invalid. */
 export function variantOf(option: string, text: string): Variant {
   const limits: Record<string, number> = {};
   let nodes: number | null = null;

@@ -1,6 +1,6 @@
 /**
- * What a worker has run of its own program, by V8's count. It has to be imported first: a function that was
- * compiled before the count begins is counted as a whole.
+ * Collects V8 code coverage for a worker's own bundle. This module must be imported first, because V8 reports no block
+ * coverage for a function that was compiled before collection started.
  */
 import { COUNTED, type Covered } from "./covered.ts";
 
@@ -16,7 +16,7 @@ async function begin(): Promise<() => Covered> {
   const program = process.argv[1]?.split(/[\\/]/).at(-1) ?? "";
   return () => {
     let functions: Covered | null = null;
-    // A session of the own process answers before `post` returns.
+    // An in-process inspector session invokes the callback before `post` returns.
     session.post("Profiler.takePreciseCoverage", (error, answer) => {
       if (error !== null) throw error;
       functions = answer.result.find(({ url }) => url.endsWith(`/${program}`))?.functions ?? null;
@@ -26,7 +26,7 @@ async function begin(): Promise<() => Covered> {
   };
 }
 
-/** Once, at the end: V8 tells of each block the first time only. */
+/** Returns the collected coverage. Call it only once, at the end, because V8 reports each block only the first time. */
 export function takeCoverage(): Covered {
   if (take === null) throw new Error(`the worker was started without ${COUNTED.functions}`);
   return take();

@@ -1,10 +1,13 @@
-/** How a worker is asked what it has run of its own program, and what it answers. */
+/** The flags and messages with which the parent process requests code coverage from a worker. */
 import type { Profiler } from "node:inspector";
 
-/** The words on a worker's command line that start the count: of functions, which costs nothing, or of branches, too. */
+/** Worker flags that enable coverage: of functions only, which has no overhead, or also of branches. */
 export const COUNTED = { functions: "--count-functions", branches: "--count-branches" } as const;
-/** Asked for once, at the end, instead of a task. */
+/** The message that requests a worker's coverage. It is sent once, after the last task. */
 export const COVERAGE = "coverage";
 
-/** Functions of the program; the first range of each is the function, the others are blocks in it. */
+/**
+ * V8 coverage of a bundle. The first range of each function spans the whole function, and the others are blocks within
+ * it.
+ */
 export type Covered = readonly Pick<Profiler.FunctionCoverage, "functionName" | "ranges">[];

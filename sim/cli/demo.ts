@@ -1,4 +1,4 @@
-/** Without a command: a planted bug is found, made small and explained. */
+/** The default command: applies a mutant, finds a failing seed, shrinks its script and explains the failure. */
 import { exitOf, linesIn, smallestIn } from "./code.ts";
 import { command, EXIT, say } from "./command.ts";
 import { findingOf, findingsOf, withWarmWorkers } from "./findings.ts";

@@ -8,14 +8,14 @@ import type { Result } from "./result.ts";
 export type FailureGroup = {
   /** The code of the violated invariant, or `nondeterminism`. */
   readonly code: string;
-  /** Ordered by their number of events, because the shortest run is usually the easiest to analyse. */
+  /** The failed runs, ordered by number of events, because the shortest is usually the easiest to analyse. */
   readonly runs: readonly Result[];
 };
 
-/** Result files of earlier releases do not record the code. */
+/** Stands in for the failure code in result files of earlier releases, which do not record it. */
 const UNKNOWN_CODE = "unknown";
 
-/** Returns the largest group first. */
+/** Groups failed runs by their failure code, with the largest group first. */
 export function groupFailures(results: readonly Result[]): readonly FailureGroup[] {
   const runsByCode = new Map<string, Result[]>();
   for (const result of results) {

@@ -1,4 +1,7 @@
-/** The commands for one failure: `property` draws one, `replay` repeats it, `shrink` reduces it, `why` explains it, `keep` makes it a test. */
+/**
+ * The commands that work on a single failure: `property` generates one, `replay` reproduces it, `shrink` reduces it,
+ * `why` explains it, and `keep` saves it as a regression test.
+ */
 import { existsSync } from "node:fs";
 import { writeFile } from "node:fs/promises";
 import { fileURLToPath } from "node:url";

@@ -1,4 +1,7 @@
-/** Digests and signatures by the libraries that the daemon has: the same answers as the kernel's, many times sooner. */
+/**
+ * Native and WebAssembly implementations of the hash and signature primitives, using the same libraries as the daemon.
+ * They return the same results as the kernel's portable code, but are many times faster.
+ */
 import { createHash, createPrivateKey, createPublicKey, type KeyObject, sign, verify } from "node:crypto";
 import { createBLAKE2b } from "hash-wasm";
 import type { PublicKey } from "../../kernel/signature/public-key.ts";
@@ -6,7 +9,7 @@ import { fromHex, toHex } from "../../kernel/text.ts";
 import { PORTABLE, type Primitives } from "../digest/crypto.ts";
 
 const SIGNATURE_BYTES = 64;
-/** What goes before the 32 bytes of a secret in PKCS #8 (RFC 8410, section 7). */
+/** The PKCS #8 prefix that precedes a 32-byte Ed25519 secret key (RFC 8410, section 7). */
 const PKCS8_HEAD = fromHex("302e020100300506032b657004220420");
 const KEYS_MAX = 1_000;
 
@@ -46,14 +49,16 @@ export async function createFastCrypto(): Promise<Primitives> {
   };
 }
 
-/** Node without a compiler has no WebAssembly either. */
+/**
+ * Uses WebAssembly for BLAKE2b, or the portable code if Node.js runs without a JIT compiler and so has no WebAssembly.
+ */
 async function fastBlake2b(): Promise<Primitives["blake2b"]> {
   if (!("WebAssembly" in globalThis)) return (bytes) => PORTABLE.blake2b(bytes);
   const hasher = await createBLAKE2b(256);
   return (bytes) => hasher.init().update(bytes).digest("binary");
 }
 
-/** Without the methods of a `Buffer`, as everywhere in the kernel. */
+/** Copies a `Buffer` into a plain `Uint8Array`, the only byte type that the kernel uses. */
 function plain(bytes: Buffer): Uint8Array {
   return new Uint8Array(bytes);
 }

@@ -1,4 +1,7 @@
-/** Tasks given to processes, with the kernel as it is or with planted bugs. The findings come in the order of the tasks. */
+/**
+ * Distributes simulation tasks to worker processes, which run the kernel with or without mutants. Reports are returned
+ * in task order.
+ */
 import type { Finding } from "../check/check.ts";
 import { type Switches, switchesOf } from "./bugs/switches.ts";
 import { EXIT, Usage } from "./command.ts";
@@ -11,41 +14,44 @@ import { createReached, type Reach } from "./reach.ts";
 import { sideBySide } from "./side-by-side.ts";
 import type { Task } from "./worker.ts";
 
-/** The kernel that is tested, and the processes that test it. */
+/** Selects the code under test and the number of worker processes. */
 export type Hunters = {
-  /** Names with commas between them, or the changes themselves. */
+  /** The mutants to apply: either comma-separated names or the source changes themselves. */
   readonly mutant?: string | readonly Change[] | null;
-  /** Processes side by side; without it one a processor. */
+  /** Number of parallel worker processes. The default is one per CPU. */
   readonly jobs?: number | null;
-  /** A file whose `cast` is run instead of the kernel. */
+  /** Path of a file that exports a custom protocol to run instead of the kernel. */
   readonly cast?: string | null;
-  /** Another checkout, for its kernel. */
+  /** Path of another checkout whose kernel is tested instead of ours. */
   readonly kernel?: string | null;
 };
 
 export type Asked = {
-  /** Progress towards this number of tasks is shown. */
+  /** Total number of tasks. If it is set, progress is displayed. */
   readonly count?: number;
-  /** Also what comes after the first trouble. */
+  /** Continues with the remaining tasks after the first failure. */
   readonly all?: boolean;
   /** Called for each failed run as soon as it ends. */
   readonly failed?: (finding: Finding, at: number) => void;
-  /** Told of each finding how many seconds of processor time it took. */
+  /** Called after each run with the CPU seconds that it used. */
   readonly spent?: (seconds: number, at: number) => void;
-  /** Told at the end which functions of the kernel were run; without it nothing is counted. */
+  /** Called at the end with the kernel's function coverage. Coverage is collected only if this callback is set. */
   readonly reached?: (reach: Reach) => void;
-  /** And which branches: seeds take longer. */
+  /** Also collects branch coverage, which slows down the runs. */
   readonly branches?: boolean;
 };
 
 const WORKER = new URL("./worker.ts", import.meta.url);
-/** Programs whose processes stay: each holds some hundred megabytes. */
+/** Maximum number of bundles whose idle workers stay alive. Each worker uses a few hundred megabytes. */
 const WARM_MAX = 3;
 
-/** Pools by the bugs in the text of their program; the last one used is the last. */
+/** Reusable worker pools, keyed by the mutants compiled into their bundle, with the most recently used last. */
 let warm: { readonly switches: Switches; readonly pools: Map<string, Promise<Pool>> } | null = null;
 
-/** Meanwhile all searches share their processes, whichever bugs of these groups they plant. Within another such call nothing changes. */
+/**
+ * Runs `work` with worker processes that are reused for any selection of mutants from `groups`. Nested calls use the
+ * outer pools.
+ */
 export async function withWarmWorkers<Value>(
   groups: readonly (readonly Change[])[],
   work: () => Promise<Value>,
@@ -62,7 +68,10 @@ export async function withWarmWorkers<Value>(
   }
 }
 
-/** The findings up to the first with trouble. A task is taken only when a process is free for it. */
+/**
+ * Runs the tasks and returns their reports, up to the first failure. A task is taken from the iterator only when a
+ * worker is free.
+ */
 export async function findingsOf(
   hunters: Hunters,
   tasks: Iterable<Task>,
@@ -70,7 +79,7 @@ export async function findingsOf(
 ): Promise<readonly Finding[]> {
   const { pool, versions, finish, end } = await poolOf(hunters, asked);
   const progress = asked.count === undefined ? null : startProgress(asked.count, process.stderr);
-  const leave = (): never => process.exit(EXIT.interrupted); // an exit removes the program
+  const leave = (): never => process.exit(EXIT.interrupted); // the exit handler deletes the bundle
   process.once("SIGINT", leave);
   const findings: Finding[] = [];
   let [wanted, done] = [Infinity, 0];
@@ -112,7 +121,7 @@ export async function findingOf(hunters: Hunters, task: Task): Promise<Finding> 
 type Opened = {
   readonly pool: Pool;
   readonly versions?: readonly number[];
-  /** After the last task, and in any case. */
+  /** Called after the last task completes. `end` is called afterwards, even on an error. */
   readonly finish?: () => Promise<void>;
   readonly end?: () => void;
 };
@@ -122,7 +131,8 @@ async function poolOf(
   { reached, branches }: Asked,
 ): Promise<Opened> {
   const bugs = typeof mutant === "string" ? mutant.split(",").map(readMutant) : (mutant ?? []);
-  const isOurs = cast === null && kernel === null; // of another protocol the kernel's functions tell nothing
+  // Kernel coverage and warm workers apply only to the kernel of this checkout.
+  const isOurs = cast === null && kernel === null;
   if (isOurs && reached !== undefined) {
     const whole = await packWhole(WORKER, bugs);
     const pool = createPool(whole, [branches === true ? COUNTED.branches : COUNTED.functions]);

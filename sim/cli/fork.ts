@@ -1,4 +1,4 @@
-/** `fork`: a run up to a moment, and then other faults. */
+/** The `fork` command: replays a run up to a given time, then continues it with different faults. */
 import type { Finding } from "../check/check.ts";
 import { plannedFuture, withFuture } from "../plan/future.ts";
 import { parseScript } from "../script/parse.ts";

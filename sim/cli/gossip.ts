@@ -1,4 +1,7 @@
-/** `gossip`: in how many rounds the news of a small image reaches every server. */
+/**
+ * The `gossip` command: measures how many gossip rounds it takes until every server learns of a small image and stores
+ * it.
+ */
 import { createCrypto } from "../digest/crypto.ts";
 import { type Histogram, histogramOf } from "../measure/histogram.ts";
 import { runSpread } from "../measure/spread.ts";

@@ -1,4 +1,7 @@
-/** What a campaign has looked at: seeds, time, faults, the kernel, and by name what it has not seen. */
+/**
+ * Formats the summary of a hunt: the number of seeds, the simulated time, the faults injected, the kernel coverage, and
+ * a list of everything that never occurred.
+ */
 import { CELLS, FAULT_NAMES } from "../script/kinds.ts";
 import { printCounts, sumOf, totalOf } from "../check/counts.ts";
 import { type Counts, SIGHTS } from "../run/tally.ts";
@@ -10,7 +13,9 @@ import { describeReach, reachObject } from "./reach-text.ts";
 import type { Result } from "./result.ts";
 import { describeJudged } from "./text.ts";
 
-/** Marks of the kernel that a campaign has to see: each is a branch of the protocol that only faults reach. */
+/**
+ * Trace events that a hunt must see for complete coverage. Most mark a branch of the protocol that only faults reach.
+ */
 const MARKS = [
   "block_refused",
   "block_retried",
@@ -40,10 +45,10 @@ const MARKS = [
 const NAMED_MAX = 10;
 const RAREST_SHOWN = 8;
 
-/** With no failure in n seeds, the rate of failing seeds is below 3/n in 95 of 100 such campaigns. */
+/** The rule of three: if n seeds all pass, the failure rate is below 3/n with 95 % confidence. */
 const RULE_OF_THREE = 3;
 
-/** What a campaign has to see of each kind. */
+/** The trace events, faults and fault-phase combinations (`cells`) that complete coverage requires. */
 const WANTED = { marks: MARKS, faults: FAULT_NAMES, cells: CELLS } as const;
 type Kind = keyof typeof WANTED;
 const KINDS = Object.keys(WANTED) as readonly Kind[];
@@ -57,7 +62,7 @@ function neverSeen(results: readonly Result[], kind: Kind): readonly string[] {
   return WANTED[kind].filter((name) => seen[name] === undefined);
 }
 
-/** @param reach  what of the kernel was run, where that was counted */
+/** @param reach the kernel coverage, or null if it was not collected */
 export function describeHunt(
   results: readonly Result[],
   seconds: number | null,
@@ -72,7 +77,8 @@ export function describeHunt(
   ];
   const hit = `faults injected: ${totalOf(Object.values(faults), Number)}: ${printCounts(faults)}`;
   const own = results[0]?.own;
-  // Marks, phases and kinds of faults that have to be seen are those of ciruela.
+  // The required trace events, phases and faults are specific to Ciruela, so skip the coverage check for a custom
+  // protocol.
   if (own !== undefined)
     return [
       ...describeRuns(results, seconds),
@@ -110,7 +116,7 @@ export function describeHunt(
   ].join("\n");
 }
 
-/** The same as data, and the branches of the kernel that were never taken. */
+/** Returns the hunt summary for `--json`, which also lists the kernel branches that were never taken. */
 export function huntObject(
   results: readonly Result[],
   seconds: number,
@@ -186,7 +192,10 @@ function named(results: readonly Result[]): string {
   return `: ${names.join(", ")}${more}`;
 }
 
-/** Kinds of lines that scripts had and that never met anything, as a `fail` whose call never came. */
+/**
+ * Returns the kinds of script line that occurred but never had an effect, such as a `fail` for a call that was never
+ * made.
+ */
 function idleKinds(results: readonly Result[]): readonly string[] {
   const done = sumOf(results.map(({ lines }) => lines?.done ?? {}));
   const idle = sumOf(results.map(({ lines }) => lines?.idle ?? {}));
@@ -194,7 +203,7 @@ function idleKinds(results: readonly Result[]): readonly string[] {
   return kinds.toSorted((a, b) => (a < b ? -1 : 1));
 }
 
-/** How sure it is that the next campaign sees all, too. */
+/** Lists the rarest fault-phase combinations, which indicate how likely the next hunt is to reach full coverage too. */
 function describeRarest(cells: Counts): string {
   const seen = CELLS.filter((cell) => cells[cell] !== undefined);
   const rarest = seen.toSorted((a, b) => (cells[a] ?? 0) - (cells[b] ?? 0)).slice(0, RAREST_SHOWN);

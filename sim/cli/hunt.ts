@@ -1,4 +1,7 @@
-/** Commands for many seeds: `hunt` runs them, `merge` joins the results of shards, `map` shows which faults have met which phases. */
+/**
+ * The commands for large searches: `hunt` runs many seeds, `merge` combines the results of shards, and `map` shows
+ * which faults hit which server phases.
+ */
 import { sumOf } from "../check/counts.ts";
 import { CELLS, canMeet, FAULT_NAMES } from "../script/kinds.ts";
 import { PHASES } from "../script/phases.ts";
@@ -59,13 +62,13 @@ rate, and lists the marks, faults, phases and kernel functions that the search d
   },
   async run(asked) {
     const { json, out, keepGoing } = asked;
-    // Kept scripts are of the kernel, and say nothing about another protocol.
+    // Regression scripts target the kernel, so they are not run against a custom protocol.
     const work = await (asked.seeds !== null || asked.cast !== null ? seedsAlone : keptAndSeeds)(
       asked.range,
       asked.shard,
     );
     const began = performance.now();
-    // After a long script at the end the seeds get their share, too.
+    // Continue past the deadline until new seeds have had as much CPU time as regression scripts.
     const goesOn = (): boolean =>
       performance.now() - began < asked.lengthMs || work.shares().seeds < work.shares().kept;
     function* tasks(): Iterable<Task> {

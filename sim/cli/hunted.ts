@@ -1,6 +1,7 @@
 /**
- * What a hunt runs. New mistakes are often made beside old ones, and seeds seldom come there: so each script of a mended
- * failure runs as well, first as it is, then with other seeds. Scripts and new seeds take turns by their processor time.
+ * Schedules the runs of a hunt. New bugs often appear near old ones, where random seeds rarely reach. A hunt therefore
+ * also runs each regression script, first unchanged and later with other seeds. Scripts and new seeds alternate so that
+ * they share the CPU time.
  */
 import { shellWord } from "./shell-word.ts";
 import { readdir, readFile } from "node:fs/promises";
@@ -13,26 +14,26 @@ import { type Seeds, type Shard, WHOLE } from "./options.ts";
 import { type Work, workOf } from "./work.ts";
 
 export type Hunted = Work & {
-  /** It runs a kept script, and not what a seed has planned. */
+  /** Returns true if the run at this index is a regression script rather than a generated scenario. */
   readonly isKept: (at: number) => boolean;
-  /** To be told the seconds of processor time of each run that has ended. */
+  /** Records the CPU seconds that a finished run used. */
   readonly spent: (seconds: number, at: number) => void;
   readonly shares: () => Shares;
 };
-/** Seconds of processor time. */
+/** CPU seconds spent on new seeds and on regression scripts (`kept`). */
 export type Shares = { readonly seeds: number; readonly kept: number };
 type Kept = { readonly file: string; readonly script: Script };
 type Runs = Pick<Work, "of" | "nameOf" | "wordsOf">;
 
-/** Failures that were mended. */
+/** The directory of regression scripts, each of which reproduces a fixed bug. */
 export const KEPT = new URL("../../test/sim/scripts/", import.meta.url);
-const FIRST_SECONDS = 1; // what a kept script is expected to take before one has ended
+const FIRST_SECONDS = 1; // Estimated CPU time of a regression script, used until the first one finishes.
 
 export async function seedsAlone(seeds: Seeds, shard: Shard | null): Promise<Hunted> {
   return inTurns(await workOf(seeds, shard), null);
 }
 
-/** The text of each, by its file. */
+/** Returns the path and the text of each regression script. */
 export async function keptScripts(): Promise<readonly (readonly [file: string, text: string])[]> {
   return (await readKept()).map(({ file, script }) => [file, printScript(script)]);
 }
@@ -42,9 +43,9 @@ export async function keptAndSeeds(seeds: Seeds, part: Shard | null): Promise<Hu
   const [planned, all] = [await workOf(seeds, shard), await readKept()];
   const runAt = (at: number): Kept => {
     const place = shard.at + at * shard.of;
-    // Short hunts with other first seeds begin at other scripts.
+    // Offset by the first seed, so that short hunts with different seeds start at different scripts.
     const found = all[(seeds.from + place) % all.length];
-    assert(found !== undefined, "a kept script has its turn only if there is one");
+    assert(found !== undefined, "regression scripts are scheduled only if at least one exists");
     const { file, script } = found;
     const again = place - all.length;
     return { file, script: again < 0 ? script : { ...script, seed: seeds.from + again } };
@@ -57,11 +58,14 @@ export async function keptAndSeeds(seeds: Seeds, part: Shard | null): Promise<Hu
   return inTurns(planned, all.length === 0 ? null : kept);
 }
 
-/** What a place runs is decided when it is first asked for: a kept script, if the seeds have had more time even after it. */
+/**
+ * Interleaves seeds and regression scripts lazily. A script runs next only if seeds would still have had more CPU time
+ * afterwards.
+ */
 function inTurns(planned: Work, kept: Runs | null): Hunted {
   const turns: { readonly runs: Runs; readonly at: number }[] = [];
   const shares = { seeds: 0, kept: 0 };
-  const count = { begun: 0, ended: 0 }; // of kept scripts
+  const count = { begun: 0, ended: 0 }; // counts regression scripts only
 
   function turnAt(at: number): (typeof turns)[number] {
     for (;;) {

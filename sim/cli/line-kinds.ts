@@ -1,18 +1,24 @@
-/** Kinds of script lines, so that a campaign can tell which of them never changed anything: `fail sync io`, `pause`. */
+/**
+ * Classifies script lines by kind, such as `fail sync io` or `pause`, so that a hunt can report the kinds that never
+ * had an effect.
+ */
 import type { Finding } from "../check/check.ts";
 import { countOf } from "../check/counts.ts";
 import type { Counts } from "../run/tally.ts";
 
-/** How often each kind of line was in a script, and how often it met nothing it could change. */
+/** For each kind of script line, how often it occurred (`done`) and how often it had no effect (`idle`). */
 export type LineCounts = { readonly done: Counts; readonly idle: Counts };
 
-/** Nothing of a run that failed: it ended before its lines had their time. */
+/**
+ * Counts the script lines of a run by kind. A failed run counts nothing, because it ended before all its lines could
+ * take effect.
+ */
 export function lineCountsOf({ script, idle, trouble }: Finding): LineCounts {
   if (trouble !== null) return { done: {}, idle: {} };
   return { done: countOf(script.split("\n").flatMap(kindsOf)), idle: countOf(idle.flatMap(kindsOf)) };
 }
 
-/** Of a line that waits for a phase two: the phase, and what is to be done there. */
+/** Returns the kinds of a script line. A `when` line has two: the phase that it waits for, and its action. */
 export function kindsOf(line: string): readonly string[] {
   const text = line.replace(/^at \S+ /, "");
   const waiting = /^when \S+ (\S+)(?: (?:(?:nth|call)=|[+-]\d)\S+)* (.+)$/.exec(text);

@@ -1,4 +1,4 @@
-/** What `compare` measures of a run, and the same as a table for other programs: a row a seed, both variants side by side. */
+/** The metrics that `compare` takes from each run, and their export as CSV or JSON lines with one row per seed. */
 import { writeFile } from "node:fs/promises";
 import type { Finding } from "../check/check.ts";
 import { SECOND } from "../world/timeline.ts";
@@ -6,7 +6,7 @@ import { Usage } from "./command.ts";
 
 export type Measure = {
   readonly name: string;
-  /** The same as a column. */
+  /** The metric's column name in `--rows` output. */
   readonly column: string;
   readonly of: (finding: Finding) => number;
 };
@@ -21,7 +21,7 @@ const MEASURES: readonly Measure[] = [
   { name: "kB sent", column: "kb_sent", of: ({ sent }) => (sent?.bytes ?? 0) / 1_000 },
 ];
 
-/** The measures of every comparison, and how often each of these trace marks was seen. */
+/** Returns the standard metrics, plus a count for each of the given trace events. */
 export function measuresOf(marks: readonly string[]): readonly Measure[] {
   const counts = marks.map((mark) => ({
     name: mark,
@@ -39,7 +39,7 @@ export const FAILED: Measure = {
 
 export type Row = Readonly<Record<string, number>>;
 
-/** `seed`, then `a_` and `b_` before the name of each measure. */
+/** Returns one row per seed: `seed`, then each metric for both variants, prefixed with `a_` and `b_`. */
 export function rowsOf(
   [left, right]: readonly [readonly Finding[], readonly Finding[]],
   first: number,
@@ -56,14 +56,14 @@ export function rowsOf(
   });
 }
 
-/** Comma-separated values when the name ends so, else a JSON object a line. */
+/** Formats the rows as CSV if the file name ends in `.csv`, and as JSON lines otherwise. */
 export function printRows(rows: readonly Row[], file: string): string {
   if (!file.endsWith(".csv")) return rows.map((row) => `${JSON.stringify(row)}\n`).join("");
   const lines = rows.map((row) => Object.values(row).join(","));
   return [Object.keys(rows[0] ?? {}).join(","), ...lines].map((line) => `${line}\n`).join("");
 }
 
-/** @throws Usage */
+/** Writes the rows to `file`. Throws `Usage` if the file cannot be written. */
 export async function writeRows(file: string, rows: readonly Row[]): Promise<void> {
   await writeFile(file, printRows(rows, file)).catch((error: unknown) => {
     throw new Usage(`${file} cannot be written: ${String(error)}`);

@@ -1,17 +1,18 @@
 /**
- * How long this machine's memory takes to answer, just now. What a large cluster costs is mostly that, and on a machine
- * that is shared with others it is another figure in each hour: speeds are compared only beside it.
+ * Measures this machine's current memory latency by pointer chasing. Latency dominates the cost of simulating a large
+ * cluster, and on a shared machine it varies from hour to hour. Simulator speeds are therefore comparable only together
+ * with this figure.
  */
 import { below, keyed } from "../../kernel/prng.ts";
 
-const LINE_WORDS = 16; // 64 bytes, which come together
+const LINE_WORDS = 16; // one 64-byte cache line
 const LOADS = 2_000_000;
 
-/** Nanoseconds a load, each from where the one before it says, all over so many bytes. */
+/** Returns the mean nanoseconds per load for a chain of dependent loads spread over `bytes` of memory. */
 export function loadNanos(bytes: number): number {
   const lines = Math.floor(bytes / 4 / LINE_WORDS);
   const next = new Int32Array(lines * LINE_WORDS);
-  // One ring through all lines (Sattolo), so that no load can be guessed.
+  // Link all cache lines into one random cycle (Sattolo's algorithm), so that the CPU cannot prefetch them.
   const order = Int32Array.from({ length: lines }, (_, at) => at);
   const stream = keyed("memory");
   for (let at = lines - 1; at > 0; at--) {
@@ -25,7 +26,7 @@ export function loadNanos(bytes: number): number {
   const began = performance.now();
   place = chase(next, place, LOADS);
   const nanos = ((performance.now() - began) * 1e6) / LOADS;
-  return place < 0 ? 0 : nanos; // the last place is asked for, so that the way there is gone
+  return place < 0 ? 0 : nanos; // Use the final position, so that the compiler cannot optimise the loads away.
 }
 
 function chase(next: Int32Array, from: number, loads: number): number {

@@ -1,28 +1,38 @@
 /**
- * Bugs on purpose, each in a file `test/mutants/NAME.mutant`. One place of one source is changed when the simulator is packed:
- * the kernel has no hook for it. `docs/dev/simulator.md` describes the lines of such a file under "Planted bugs".
+ * Parses and applies mutants: deliberate bugs, each defined in a file `test/mutants/NAME.mutant`.
+ *
+ * A mutant replaces one piece of text in one source file when the simulator is bundled, so the kernel needs no support
+ * for it. `docs/dev/simulator.md` describes the file format.
  */
 import { readdirSync, readFileSync } from "node:fs";
 import { Usage } from "./command.ts";
 
 export type Change = { readonly file: string; readonly before: string; readonly after: string };
 
-/** Written with the simulator; by readers before and after its plans; a fix taken back; a mistake of ciruela 0.6.12. */
+/**
+ * How a mutant was chosen:
+ *
+ * - `simulator`: written together with the simulator.
+ * - `planted`: written by a reader of the kernel; the generators and checkers were then extended to find it.
+ * - `unseen`: written by a reader of the kernel after the generators and checkers.
+ * - `fix`: reverts a real bug fix.
+ * - `0.6.12`: reproduces a known bug of ciruela 0.6.12.
+ */
 export const ORIGINS = ["simulator", "planted", "unseen", "fix", "0.6.12"] as const;
 export type Origin = (typeof ORIGINS)[number];
 
-/** @member title  as it is written in the file, with its placeholders */
+/** Identifies a test by its file and its title as written in the source, including placeholders. */
 export type NamedTest = { readonly file: string; readonly title: string };
 
 export type Mutant = Change & {
   readonly name: string;
   readonly why: string;
   readonly origin: Origin;
-  /** Only a script that matches this can reach the bug. */
+  /** A pattern that a script must match to reach the mutated code, or null if any script may reach it. */
   readonly needs: RegExp | null;
-  /** Each passes without the bug, and with it breaks one of its guarantees. */
+  /** Scripts that pass without the mutant, and fail with one of the listed oracle codes when it is applied. */
   readonly scripts: readonly { readonly oracles: readonly string[]; readonly text: string }[];
-  /** Fails with the bug; null where seeds look for it. */
+  /** The test that catches the mutant, or null if seeds are used to search for it. */
   readonly test: NamedTest | null;
 };
 
@@ -30,7 +40,7 @@ export const MUTANTS = new URL("../../test/mutants/", import.meta.url);
 const SUFFIX = ".mutant";
 const LINE = /^(?:(?:\/\/|origin|needs|file|-|\+|script|>|test) |$)/;
 
-/** Sorted. */
+/** Returns the names of all mutants, sorted. */
 export function mutantNames(): readonly string[] {
   const names = readdirSync(MUTANTS).filter((name) => name.endsWith(SUFFIX));
   return names.map((name) => name.slice(0, -SUFFIX.length)).toSorted((a, b) => (a < b ? -1 : 1));
@@ -40,14 +50,17 @@ export function allMutants(): readonly Mutant[] {
   return mutantNames().map(fileOf);
 }
 
-/** @throws Usage */
+/** Reads a mutant by name. Throws `Usage` if it does not exist or no longer applies to the source. */
 export function readMutant(name: string): Mutant {
   const names = mutantNames();
   if (!names.includes(name)) throw new Usage(`unknown mutant ${name}; the mutants are ${names.join(", ")}`);
   return fitting(fileOf(name));
 }
 
-/** A bug that fits no place would plant nothing, and its run would pass. @throws Usage */
+/**
+ * Throws `Usage` if the mutant no longer matches the source. It would otherwise change nothing, and its runs would
+ * pass.
+ */
 export function fitting(mutant: Mutant): Mutant {
   try {
     mutate(sourceOf(mutant.file), mutant);
@@ -61,7 +74,7 @@ function fileOf(name: string): Mutant {
   return parseMutant(name, readFileSync(new URL(`${name}${SUFFIX}`, MUTANTS), "utf8"));
 }
 
-/** @throws Usage */
+/** Parses the text of a `.mutant` file. Throws `Usage` if it is malformed. */
 export function parseMutant(name: string, saved: string): Mutant {
   const text = saved.replaceAll("\r\n", "\n");
   const wrong = (what: string): Usage => new Usage(`test/mutants/${name}${SUFFIX} ${what}`);
@@ -105,14 +118,14 @@ export function parseMutant(name: string, saved: string): Mutant {
   };
 }
 
-/** The rest of each line that begins with this mark and a space. */
+/** Returns the remainder of each line that starts with the given prefix and a space. */
 export function linesOf(text: string, mark: string): readonly string[] {
   return text
     .split("\n")
     .flatMap((line) => (line.startsWith(`${mark} `) ? [line.slice(mark.length + 1)] : []));
 }
 
-/** `FILE > title`. */
+/** Parses a test reference of the form `FILE > title`. Returns null if it is malformed. */
 export function parseNamedTest(text: string): NamedTest | null {
   const [, file, title] = /^(\S+) > (.+)$/.exec(text) ?? [];
   return file === undefined || title === undefined ? null : { file, title };
@@ -122,7 +135,7 @@ export function sourceOf(file: string): string {
   return readFileSync(new URL(`../../${file}`, MUTANTS), "utf8");
 }
 
-/** The text with the bug in it. The lines that it changes must be there exactly once. */
+/** Returns `text` with the change applied. Throws unless the text to replace occurs exactly once. */
 export function mutate(text: string, { file, before, after }: Change): string {
   const parts = text.split(before);
   if (parts.length !== 2)

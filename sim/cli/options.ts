@@ -1,9 +1,12 @@
-/** Kinds of values, and options that several commands have. */
+/** Value parsers and option definitions that several simulator commands share. */
 import { parseTime } from "../script/parse-words.ts";
 import { optional, type Read, Usage, type Values } from "./command.ts";
 
 export type Seeds = { readonly kind: "seeds"; readonly from: number; readonly to: number };
-/** A script has a seed of its own; `seeds`, where they are given, take its place: the same lines, and other luck. */
+/**
+ * A script file to run. If `seeds` is set, each one replaces the script's own seed, which varies the random delays and
+ * losses.
+ */
 export type ScriptFile = {
   readonly kind: "script";
   readonly file: string;
@@ -11,13 +14,13 @@ export type ScriptFile = {
   readonly hasCast?: true;
 };
 export type What = Seeds | ScriptFile;
-/** Seeds `at`, `at + of`, and so on. */
+/** One of `of` shards. It takes the seeds at offsets `at`, `at + of`, `at + 2 * of` and so on. */
 export type Shard = { readonly at: number; readonly of: number };
 
 export const WHOLE: Shard = { at: 0, of: 1 };
-/** Files or names on one command line. */
+/** Maximum number of positional arguments on a command line. */
 export const WORDS_MAX = 10_000;
-/** Of a cluster without faults. */
+/** Maximum cluster size for the performance measurements. */
 export const SERVERS_MAX = 10_000;
 const SEED_MAX = Number.MAX_SAFE_INTEGER;
 const JOBS_MAX = 256;
@@ -32,7 +35,7 @@ export function asWhole(least: number, most: number): Read<number> {
 
 export const asSeed = asWhole(0, SEED_MAX);
 
-/** `3,10,30`, in this order. */
+/** Returns a parser for a comma-separated list such as `3,10,30`. It preserves the order. */
 export function asList<Value>(read: Read<Value>): Read<readonly Value[]> {
   return (option, text) => text.split(",").map((each) => read(option, each));
 }
@@ -42,7 +45,7 @@ export function asOneOf<const Word extends string>(words: readonly Word[]): Read
     words.find((word) => word === text) ?? refuse(option, text, `not one of ${words.join(", ")}`);
 }
 
-/** `1..300`. */
+/** Parses an inclusive range of seeds such as `1..300`. */
 export const asSeeds: Read<Seeds> = (option, text) => {
   const [first = "", last = "", more] = text.split("..");
   const [from, to] = [whole(first, 0, SEED_MAX), whole(last, 0, SEED_MAX)];
@@ -51,11 +54,11 @@ export const asSeeds: Read<Seeds> = (option, text) => {
   return { kind: "seeds", from, to };
 };
 
-/** `2s`, `1500ms`, `7us`, in virtual microseconds. */
+/** Parses a time such as `2s`, `1500ms` or `7us` into simulated microseconds. */
 export const asTime: Read<number> = (option, text) =>
   parseTime(text) ?? refuse(option, text, "not a time like 2s or 1500ms");
 
-/** `2/3`: the second of three. */
+/** Parses a shard such as `2/3`, which means the second of three. */
 const asShard: Read<Shard> = (option, text) => {
   const [at = "", of = "", more] = text.split("/");
   const count = whole(of, 1, SHARDS_MAX);
@@ -91,7 +94,7 @@ export const CAMPAIGN = {
   ...JOBS,
 };
 
-/** A script may be the one word, or follow `--script`; `-` is standard input. */
+/** The optional positional argument that names a script, as an alternative to `--script`. `-` means standard input. */
 export const FILE = ["[FILE]", 0, 1] as const;
 export const SCRIPT = {
   "--script": optional("FILE", asText, "the script to run; the same as the FILE argument"),
@@ -107,7 +110,7 @@ type Named = Values<typeof SCRIPT> & {
   readonly cast?: string | null;
 };
 
-/** A seed, seeds or a script, as far as the command has these options. */
+/** Determines from the options whether to run seeds or a script. Throws `Usage` if they conflict or select nothing. */
 export function whatOf({ words: [word], script, seed = null, seeds: many = null, cast = null }: Named): What {
   if (seed !== null && many !== null) throw new Usage("--seed cannot be combined with --seeds");
   const seeds: Seeds | null = seed === null ? many : { kind: "seeds", from: seed, to: seed };

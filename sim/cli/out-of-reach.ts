@@ -1,6 +1,6 @@
 /**
- * Functions of the kernel that no run of the simulator can enter, or that hardly any does, from `out-of-reach.txt`. A campaign names all
- * others that it has not entered, and those that it has although no run can.
+ * Parses `out-of-reach.txt`, the list of kernel functions that the simulator never or rarely reaches. A hunt reports
+ * every uncovered function that is not on this list, and every covered function that the list calls unreachable.
  */
 import { readFileSync } from "node:fs";
 import { assert } from "../../kernel/assert.ts";
@@ -8,7 +8,7 @@ import type { Place } from "./reach.ts";
 
 export type OutOfReach = {
   readonly file: string;
-  /** Null: the whole file. */
+  /** The excluded functions, or null if the whole file is excluded. */
   readonly names: readonly string[] | null;
   readonly reason: string;
   readonly test: string | null;
@@ -23,7 +23,7 @@ export const OUT_OF_REACH: readonly OutOfReach[] = [...TEXT.matchAll(/^(\S.*)\n(
       .split("\n")
       .map((line) => {
         const [, file, names, test = null] = /^ {2}(\S+)(?: \((.+)\))?(?: by (\S+))?$/.exec(line) ?? [];
-        assert(file !== undefined, `a place of out-of-reach.txt has its form: ${line}`);
+        assert(file !== undefined, `each entry of out-of-reach.txt is well formed: ${line}`);
         return { file, names: names?.split(", ") ?? null, reason, test };
       }),
 );
@@ -32,7 +32,9 @@ export function isOutOfReach(place: Place): boolean {
   return OUT_OF_REACH.some((each) => covers(each, place));
 }
 
-/** A run that enters it shows that the table is wrong. */
+/**
+ * Returns true if the function is listed as unreachable, not merely rare. A run that enters it proves the list wrong.
+ */
 export function isImpossible(place: Place): boolean {
   return OUT_OF_REACH.some((each) => !each.reason.startsWith("seldom: ") && covers(each, place));
 }

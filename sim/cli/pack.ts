@@ -1,6 +1,6 @@
 /**
- * A program of the simulator in one file: it starts in a quarter of the time, and runs faster, than when each source is
- * read and translated by itself. A bug on purpose is planted on the way.
+ * Bundles a simulator entry point into one file with esbuild, applying any mutants to the sources. A bundle starts in a
+ * quarter of the time, and runs faster, than sources that are loaded and transpiled individually.
  */
 import { existsSync, mkdtempSync, realpathSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { readdir, readFile } from "node:fs/promises";
@@ -13,9 +13,13 @@ import { Usage } from "./command.ts";
 import { type Change, mutate } from "./mutant.ts";
 
 /**
- * Memory for short-lived objects: in a smaller one more of a run is moved before it is of no use. With 32 MB five servers are
- * 10 % slower, a hundred 16 %. Most functions run too seldom to be optimized: compiled at once, they take a sixth less time.
- * Node 20 optimizes too eagerly, as `adapters/engine.ts` says: a larger budget saves a third of the processor time.
+ * V8 flags for running a bundle.
+ *
+ * - A large young generation lets most objects die before they are copied. With 32 MB, five servers are 10 % slower,
+ *   and a hundred are 16 % slower.
+ * - Most functions run too rarely to be optimised. Compiling them immediately with Sparkplug saves a sixth of the time.
+ * - Node.js 20 optimises too eagerly (see `adapters/engine.ts`). A larger interrupt budget saves a third of the CPU
+ *   time.
  */
 export const PACKED_FLAGS: readonly string[] = [
   "--max-semi-space-size=128",
@@ -41,21 +45,21 @@ export async function afterBuilds(action: () => void): Promise<void> {
   action();
 }
 
-/** No bug, one, or several at different places. */
+/** The mutants to apply to a bundle: none, one, or several that do not overlap. */
 export type Planted = Change | readonly Change[] | null;
 
-/** The program in a folder of its own, until it is removed or this process exits. */
+/** A bundle in its own temporary directory, which is deleted by `remove` or when this process exits. */
 export type Packed = { readonly program: URL; readonly remove: () => void };
 
 const PROGRAM: BuildOptions = { format: "esm", platform: "node", packages: "external" };
 
-/** What takes the place of sources of this project. */
+/** Replacements for parts of this project's sources in a bundle. */
 export type Own = {
-  /** A file that exports `cast`: another protocol than the kernel's. */
+  /** Path of a file that exports `cast`, a custom protocol to run instead of the kernel. */
   readonly cast?: string | null;
-  /** A checkout whose `kernel/` is used, or that folder itself. */
+  /** Path of another checkout, or of its `kernel/` directory, to use instead of our kernel. */
   readonly kernel?: string | null;
-  /** Functions in several versions, with bugs that can be switched on. */
+  /** Rewrites functions into several variants, so that mutants can be switched on at run time. */
   readonly switches?: Switches;
 };
 
@@ -63,13 +67,16 @@ export async function pack(entry: URL, mutant: Planted, own: Own = {}): Promise<
   return unpacked(await bundled(entry, mutant, own.cast == null ? PROGRAM : mapped(), own));
 }
 
-/** With a source map, for the places of exceptions. It names sources from a folder beside that of `unpacked`. */
+/**
+ * Returns build options with a source map for stack traces. Source paths are relative to a sibling of the bundle's
+ * directory.
+ */
 function mapped(): BuildOptions {
   const outfile = join(realpathSync(tmpdir()), "ciruela-sim", "program.mjs");
   return { ...PROGRAM, sourcemap: "inline", sourcesContent: false, outfile };
 }
 
-/** The program with the whole kernel in it, also what it never uses; with its text and source map. */
+/** Bundles the entire kernel, including unused code, for coverage. Also returns the bundle's text and source map. */
 export async function packWhole(
   entry: URL,
   mutant: Planted,
@@ -87,7 +94,8 @@ export async function packWhole(
       stdin: { contents, resolveDir: PROJECT },
       treeShaking: false,
       sourcemap: "external",
-      outfile: join(PROJECT, "program.mjs"), // sources are named from here; nothing is written
+      // Nothing is written to this path. It only makes the source map's paths relative to the project root.
+      outfile: join(PROJECT, "program.mjs"),
     },
   );
   return { ...unpacked(text), text, map };
@@ -111,7 +119,7 @@ function unpacked(text: string): Packed {
   }
 }
 
-/** One text of a program and all that it imports. */
+/** Returns the bundled text of an entry point and all its imports. */
 export async function bundled(
   entry: URL,
   mutant: Planted,
@@ -132,10 +140,10 @@ async function built(mutant: Planted, own: Own, options: BuildOptions): Promise<
     target: "es2022",
     legalComments: "none",
     logLevel: "silent",
-    tsconfigRaw: "{}", // every room has its own
+    tsconfigRaw: "{}", // ignore the per-directory tsconfig files
     plugins: [sources(mutant, own)],
   }).catch((error: unknown) => {
-    // With sources of others it is they that do not fit.
+    // If the user supplied a protocol or a kernel, a build error is in their code, so report it as a usage error.
     if (own.cast == null && own.kernel == null) throw error;
     throw new Usage(`${own.cast ?? own.kernel} is not compatible with the simulator: ${firstOf(error)}`);
   });
@@ -149,11 +157,14 @@ function firstOf(error: unknown): string {
   return location === null ? text : `${resolve(PROJECT, location.file)}:${location.line}: ${text}`;
 }
 
-/** Each source believes that it stands where it stood; some have a bug in them. */
+/**
+ * Returns the esbuild plugin that applies mutants and overrides, and preserves each source file's original
+ * `import.meta.url`.
+ */
 function sources(mutant: Planted, { cast = null, kernel = null, switches }: Own): Plugin {
   const other = kernel === null ? null : kernelIn(kernel);
   const bugs = mutant === null ? [] : [mutant].flat();
-  // esbuild reads all other files by itself, in a fifth of the time.
+  // Load only these files through the plugin. esbuild reads the others natively, which is five times faster.
   const changed = [
     "sim/cli/.*",
     "adapters/.*",
@@ -200,7 +211,7 @@ export const castOf = () => (played ??= playedOf({ ...own, cast })).cast;
 export const suited = (script) => (castOf(), played.suited(script));`;
 }
 
-/** @throws Usage */
+/** Returns the kernel directory of a checkout. Throws `Usage` if there is none. */
 function kernelIn(folder: string): string {
   const found = [join(folder, "kernel"), folder].find((each) => existsSync(join(each, "node.ts")));
   if (found === undefined)

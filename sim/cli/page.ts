@@ -1,4 +1,7 @@
-/** Writes a run as one page that needs no server and no network: the kernel and the simulator are in it. */
+/**
+ * Writes a run as a self-contained HTML report. The report embeds the kernel and the simulator, so it needs no server
+ * or network.
+ */
 import { createHash } from "node:crypto";
 import { readFile, writeFile } from "node:fs/promises";
 import { gzipSync } from "node:zlib";
@@ -11,10 +14,10 @@ import { bundled } from "./pack.ts";
 export type PageOf = {
   readonly name: string;
   readonly recording: Recording;
-  /** Computed in a run that recorded nothing. */
+  /** The digest of the same run without recording, against which a rerun can be checked. */
   readonly digest: string;
   readonly mutant: string | null;
-  /** A file whose `cast` was run instead of the kernel. */
+  /** Path of the custom protocol that was run instead of the kernel, if any. */
   readonly cast?: string | null;
 };
 
@@ -24,7 +27,7 @@ const PAGE = new URL("../page/page.ts", import.meta.url);
 const STYLE = new URL("../page/page.css", import.meta.url);
 const BROWSER = { format: "iife", platform: "browser", minify: true } as const;
 
-/** @throws Usage when the file cannot be written */
+/** Writes the HTML report to `file`. Throws `Usage` if the file cannot be written. */
 export async function writePage(file: string, page: PageOf): Promise<void> {
   const text = await pageOf(page);
   try {
@@ -37,7 +40,10 @@ export async function writePage(file: string, page: PageOf): Promise<void> {
   );
 }
 
-/** Leaves out what processes knew and disks held when the page would be too large: it computes that itself. */
+/**
+ * Builds the HTML report. If it would be too large, omits the host states and disk contents, which the browser can
+ * recompute.
+ */
 async function pageOf({ name, recording, digest, mutant, cast = null }: PageOf): Promise<string> {
   const bug = mutant === null ? null : shownOf(readMutant(mutant));
   const [simulator, script, style] = await Promise.all([
@@ -62,9 +68,12 @@ function shownOf({ name, file, before, after }: Mutant): Embedded["mutant"] {
 
 type Parts = { readonly simulator: string; readonly script: string; readonly style: string };
 
-/** Nothing of the run stands in it as text: what is packed cannot be read as markup. */
+/**
+ * Renders the HTML document. Data from the run is embedded only as compressed base64, so it cannot be interpreted as
+ * markup.
+ */
 function printPage(embedded: Embedded, { simulator, script, style }: Parts): string {
-  // What may run and be drawn is named by its hash, and nothing may be fetched.
+  // The Content Security Policy allows only our own script and stylesheet, by hash, and forbids network requests.
   const policy = [
     "default-src 'none'",
     `script-src '${hashOf(script)}' blob:`,

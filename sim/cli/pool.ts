@@ -1,4 +1,7 @@
-/** The processes that run one packed worker. Each gets one task at a time, and waits for the next with its code compiled. */
+/**
+ * A pool of worker processes that run the same bundle. Each worker handles one task at a time, and is reused so that
+ * its code stays compiled.
+ */
 import { type ChildProcess, fork } from "node:child_process";
 import { Usage } from "./command.ts";
 import { COVERAGE, type Covered } from "./covered.ts";
@@ -6,19 +9,22 @@ import { type Packed, PACKED_FLAGS } from "./pack.ts";
 import type { Answer, Task } from "./worker.ts";
 
 export type Pool = {
-  /** By a free process, or by a new one. Rejects when the worker fails. */
+  /** Runs the task on an idle worker, or starts a new one. Rejects if the worker fails. */
   run(task: Task): Promise<Extract<Answer, { readonly ok: true }>>;
-  /** What each process has run of its program; all must be free. */
+  /** Collects the code coverage of every worker. All workers must be idle. */
   covered(): Promise<readonly Covered[]>;
-  /** Ends the free processes. */
+  /** Kills the idle workers. */
   rest(): void;
-  /** Ends all processes, and removes the program. */
+  /** Kills all workers and deletes the bundle. */
   end(): void;
 };
 
 export class WorkerEnded extends Error {}
 
-/** @param words  of the worker's command line; `flags` are those of Node */
+/**
+ * @param words command-line arguments for each worker
+ * @param flags additional flags for Node.js itself
+ */
 export function createPool(
   { program, remove }: Packed,
   words: readonly string[] = [],
@@ -56,6 +62,6 @@ function ask(child: ChildProcess, task: Task | typeof COVERAGE): Promise<unknown
       child.off("exit", gone);
       resolve(answer);
     });
-    child.send(task, () => {}); // its end is the error
+    child.send(task, () => {}); // Ignore send errors, because the exit handler reports a dead worker.
   });
 }

@@ -1,4 +1,4 @@
-/** How far a long campaign is: a bar on a terminal, else a line now and then. On standard error. */
+/** Reports the progress of a long search on standard error: as a bar on a terminal, and as periodic lines otherwise. */
 import { clearInterval, setInterval } from "node:timers";
 
 export type Progress = { count(done: number): void; end(): void };

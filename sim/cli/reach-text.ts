@@ -1,4 +1,7 @@
-/** What a campaign has run of the kernel, for people: counts, and by name the functions that it never entered. */
+/**
+ * Formats the kernel coverage of a hunt as text or JSON: the totals, and the names of the functions that were never
+ * entered.
+ */
 import { isImpossible, isOutOfReach } from "./out-of-reach.ts";
 import type { Place, Reach } from "./reach.ts";
 

@@ -1,14 +1,17 @@
-/** Which functions and branches of the kernel a campaign has run: the counts of all its workers, told by source line. */
+/**
+ * Computes the kernel's function and branch coverage. It merges the V8 coverage of all workers, and maps it to source
+ * lines.
+ */
 import { SourceMap } from "node:module";
 import type { Covered } from "./covered.ts";
 
-/** A function, by the file and the line where it begins. */
+/** A function, identified by the file and line at which it starts. */
 export type Place = { readonly file: string; readonly line: number; readonly name: string };
-/** A part of a function that was entered; `text` is the source line at which it begins. */
+/** A branch within a function that was entered. `text` is the source line at which the branch starts. */
 export type Branch = Place & { readonly text: string };
 
 export type Reach = {
-  /** How many functions the kernel has. Those inside of one that was never entered are not counted. */
+  /** Number of functions in the kernel, excluding those nested in a function that was never entered. */
   readonly functions: number;
   readonly entered: readonly Place[];
   readonly neverEntered: readonly Place[];
@@ -20,16 +23,19 @@ export type Reached = { add(covered: Covered): void; reach(): Reach };
 type Span = { readonly name: string; readonly start: number; readonly end: number };
 
 const KERNEL = "kernel/";
-/** What the compiler wants behind an index that is always within its list, and the end of a `switch` over all kinds. */
+/**
+ * Matches code that exists only to satisfy the compiler: defaults for in-range indexing, and the end of an exhaustive
+ * `switch`.
+ */
 const FALLBACK =
   /^[\s?:(]*(?:-?\d+|""|null|undefined|\[\]|false)[\s)]*$|^\s*(?:default:)?\s*return unreachable\(\w+\);?\s*$/;
 
 /**
- * @param text  the program that the workers run, with the whole kernel in it
- * @param map   its source map, with the sources
+ * @param text the bundle that the workers run, which contains the entire kernel
+ * @param map the bundle's source map, including the source texts
  */
 export function createReached(text: string, map: string): Reached {
-  const ran = new Uint8Array(text.length); // 1: some worker has run this character
+  const ran = new Uint8Array(text.length); // 1 for each character that some worker executed
   const spans = new Map<number, Span>();
   const sourceOf = createSources(text, map);
 
@@ -44,7 +50,7 @@ export function createReached(text: string, map: string): Reached {
         if (whole === undefined) continue;
         const { startOffset: start, endOffset: end } = whole;
         if (start > 0) spans.set(start, { name: functionName, start, end });
-        // What is inside comes later, and is more exact.
+        // Nested ranges come later and are more precise, so they overwrite the enclosing ones.
         for (const range of ranges) own.fill(range.count > 0 ? 1 : 0, range.startOffset, range.endOffset);
       }
       for (let at = 0; at < ran.length; at++) if (own[at] === 1) ran[at] = 1;
@@ -53,8 +59,8 @@ export function createReached(text: string, map: string): Reached {
       const entered: Place[] = [];
       const neverEntered: Place[] = [];
       const neverTaken: Branch[] = [];
-      let told = 0; // up to here everything that never ran has been named
-      const around: Span[] = []; // functions that the next one is in
+      let told = 0; // uncovered code before this offset is already reported
+      const around: Span[] = []; // stack of enclosing functions
       for (const span of [...spans.values()].toSorted((a, b) => a.start - b.start)) {
         while ((around.at(-1)?.end ?? span.end) < span.end) around.pop();
         const outer = around.findLast(({ name }) => name !== "")?.name;
@@ -63,7 +69,7 @@ export function createReached(text: string, map: string): Reached {
           span.start,
           span.name === "" && outer !== undefined ? `in ${outer}` : span.name,
         );
-        // The program begins each file in a function of its name.
+        // The bundler wraps each module in a function named after its file. Skip those wrappers.
         if (place === null || place.name === place.file || span.start < told) continue;
         if (ran[span.start] === 0) {
           neverEntered.push(placeOf(place));
@@ -80,7 +86,7 @@ export function createReached(text: string, map: string): Reached {
     },
   };
 
-  /** Where parts of it begin that never ran, without the functions inside. */
+  /** Returns the start offsets of the unexecuted parts of a function, ignoring nested functions. */
   function gapsIn({ start, end }: Span): readonly number[] {
     const gaps: number[] = [];
     let at = start;
@@ -104,7 +110,9 @@ function placeOf({ file, line, name }: Place): Place {
   return { file, line, name };
 }
 
-/** The place in the kernel from which a character of the program comes; null for all other rooms. */
+/**
+ * Returns a function that maps an offset in the bundle to its source location, or to null if it is outside the kernel.
+ */
 function createSources(text: string, map: string): (at: number, name: string) => Branch | null {
   const payload = JSON.parse(map) as ConstructorParameters<typeof SourceMap>[0];
   const entries = new SourceMap(payload);
@@ -121,7 +129,7 @@ function createSources(text: string, map: string): (at: number, name: string) =>
   };
 }
 
-/** Two functions of one name got a number in the program. */
+/** Removes the numeric suffix that the bundler adds when two functions have the same name. */
 function nameIn(line: string, name: string): string {
   const declared = /\bfunction\*?\s+(\w+)/.exec(line)?.[1];
   if (declared !== undefined && name.replace(/\d+$/, "") === declared.replace(/\d+$/, "")) return declared;

@@ -1,4 +1,7 @@
-/** `replay` of a recording that a real server has written: reads the file, and prints what the kernel makes of it. */
+/**
+ * Implements `replay` and `keep` for a recording from a real server: parses the file, feeds its events to the current
+ * kernel, and prints the result.
+ */
 import { closeSync, openSync, readFileSync, readSync, writeFileSync } from "node:fs";
 import { basename } from "node:path";
 import { crc32, inflateRawSync } from "node:zlib";
@@ -19,14 +22,14 @@ const PACKAGE = new URL("../../package.json", import.meta.url);
 const LOOK = new URL("../recorded/look.ts", import.meta.url);
 
 export type Recorded = {
-  /** Lines in front of the items: of the program, and why it was written. */
+  /** The JSON header of the recording, which describes the server's version and why the recording was written. */
   readonly about: Readonly<Record<string, unknown>>;
   readonly parts: readonly Uint8Array[];
-  /** The process ended before the file did, or the file was cut. */
+  /** True if the file is truncated, for example because the server exited while writing it. */
   readonly isCut: boolean;
 };
 
-/** By its first bytes. */
+/** Returns true if the file starts with the magic string of a recording. */
 export function isRecording(file: string): boolean {
   const begin = Buffer.alloc(FIRST.length);
   try {
@@ -37,12 +40,12 @@ export function isRecording(file: string): boolean {
       closeSync(fd);
     }
   } catch {
-    return false; // as a script it is refused with the reason
+    return false; // The caller then reads the file as a script, and reports the error.
   }
   return begin.toString("latin1") === FIRST;
 }
 
-/** @throws Usage for another format, and for a file that is damaged */
+/** Parses a recording. Throws `Usage` if it has an unsupported format or is corrupted. */
 export function parseRecording(bytes: Buffer): Recorded {
   const format = lineAt(bytes, 0);
   const number = Number(format.slice(FIRST.length));
@@ -90,9 +93,10 @@ function ownVersion(): string {
 }
 
 /**
- * Files a recording for `npm test`, which from then on wants that this code does not fail in it.
+ * Saves a recording as a regression test, which `npm test` then replays. Returns true if the current code still fails
+ * on it.
  *
- * @throws Usage where the server did not end within its kernel: then there is nothing that a test could find
+ * @throws Usage if the server did not crash inside its kernel, because a replay could not detect such a failure
  */
 export async function keepRecorded(file: string, kept: string, mutant: string | null): Promise<boolean> {
   const bytes = readFileSync(file);
@@ -127,7 +131,7 @@ export async function replayRecorded({ file, mutant, html }: Asked): Promise<num
   return different.length > 0 ? EXIT.nondeterminism : EXIT.ok;
 }
 
-/** By the kernel as it is, or with a bug planted in a copy of it. */
+/** Replays the recording on the current kernel, with the given mutant applied if there is one. */
 async function lookAt({ parts }: Recorded, mutant: string | null, shown: boolean): Promise<Looked> {
   const { program, remove } = await pack(LOOK, mutant === null ? null : readMutant(mutant));
   const unpacked: Parts = function* () {

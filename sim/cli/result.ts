@@ -1,4 +1,4 @@
-/** What is written down of one seed. */
+/** The summary of one run that is stored in result files. Its field names are part of the file format. */
 import type { Finding } from "../check/check.ts";
 import { codeOf } from "./code.ts";
 import { type LineCounts, lineCountsOf } from "./line-kinds.ts";
@@ -9,12 +9,13 @@ type Copied = Pick<Finding, (typeof COUNTED)[number] | (typeof SEEN)[number]>;
 
 export type Result = Copied & {
   readonly name: string;
+  /** The failure message, or null if the run passed. */
   readonly trouble: string | null;
   /** The violated invariant, or `nondeterminism`. Absent if the run passed, and in files of earlier releases. */
   readonly code?: string;
-  /** Files of older versions lack it. */
+  /** Script line counts by kind. Absent in files of earlier releases. */
   readonly lines?: LineCounts;
-  /** Of a kept script, and not of what a seed has planned. */
+  /** True if the run was a regression script rather than a generated scenario. */
   readonly isKept?: true;
 };
 

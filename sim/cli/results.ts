@@ -1,6 +1,6 @@
 /**
- * Results of seeds as a file: one JSON object a line, so that files of shards are merged line by line. Where functions of the kernel
- * were counted, the last line has them.
+ * Reads, writes and merges result files. A file has one JSON object per run and line, so that shards can be merged line
+ * by line. If kernel coverage was collected, it is on the last line.
  */
 import { readFile, writeFile } from "node:fs/promises";
 import { Usage } from "./command.ts";
@@ -9,7 +9,7 @@ import type { Result } from "./result.ts";
 
 export type Results = {
   readonly results: readonly Result[];
-  /** Null: not counted. Branches are in no file. */
+  /** Kernel function coverage, or null if it was not collected. Result files do not store branch coverage. */
   readonly reach: Reach | null;
 };
 type Kernel = { readonly kernel: Pick<Reach, "entered" | "neverEntered"> };
@@ -20,7 +20,7 @@ export async function writeLines(file: string, { results, reach }: Results): Pro
   await writeFile(file, lines.map((line) => `${JSON.stringify(line)}\n`).join(""));
 }
 
-/** As they stand in the files, with the functions that any of them has entered. */
+/** Reads and concatenates the results of several files, and merges their kernel coverage. */
 export async function readResults(files: readonly string[]): Promise<Results> {
   const results: Result[] = [];
   const kernels: Kernel["kernel"][] = [];
@@ -38,7 +38,10 @@ export async function readResults(files: readonly string[]): Promise<Results> {
   return { results, reach: mergeReach(kernels) };
 }
 
-/** A function inside of one that a campaign has never entered is in no list of that campaign. */
+/**
+ * Merges function coverage. Shards may list different functions, because each omits those nested in a function that it
+ * never entered.
+ */
 export function mergeReach(kernels: readonly Kernel["kernel"][]): Reach | null {
   if (kernels.length === 0) return null;
   const entered = placesOf(kernels.flatMap((each) => each.entered));
@@ -62,7 +65,10 @@ function sorted(places: ReadonlyMap<string, Place>): readonly Place[] {
   );
 }
 
-/** The union: the same seed twice is one, and has to have the same digest. Sorted by name, so that order is nothing. */
+/**
+ * Deduplicates results by name, and sorts them so that the input order does not matter. Throws if duplicates differ in
+ * digest.
+ */
 export function mergeResults(all: readonly Result[]): readonly Result[] {
   const byName = new Map<string, Result>();
   for (const each of all) {

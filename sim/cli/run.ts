@@ -1,4 +1,4 @@
-/** `run`: seeds or a script, a verdict and a digest. */
+/** The `run` command: runs seeds or a script, and prints the result and the digest. */
 import { createHash } from "node:crypto";
 import type { Finding } from "../check/check.ts";
 import { exitOf } from "./code.ts";
@@ -11,7 +11,7 @@ import { describeGreen, describeIdle, describeTrouble } from "./text.ts";
 import { HTML, showViews } from "./views.ts";
 import { tasksOf, workOf } from "./work.ts";
 
-const TWICE_EACH = 10; // of many seeds, one in so many is run a second time
+const TWICE_EACH = 10; // One in this many seeds runs a second time to check determinism.
 const SHRINK_RUNS_MAX = 150;
 
 export const run = command({
@@ -80,7 +80,7 @@ runs twice to check determinism. You can omit the word \`run\` before an option.
   },
 });
 
-/** Of one run its own; of several, of all of them in their order. */
+/** Returns the digest of a single run, or a hash of all digests in order if there are several runs. */
 function digestOf(findings: readonly Finding[]): string {
   const [first, ...more] = findings.map(({ digest }) => digest);
   if (first !== undefined && more.length === 0) return first;

@@ -1,4 +1,4 @@
-/** A path as one word of a command that can be pasted into a shell. */
+/** Quotes a path, if necessary, so that it can be pasted into a shell as one argument. */
 export function shellWord(text: string): string {
   return /^[\w%+:,./@-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
 }

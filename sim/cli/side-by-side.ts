@@ -1,7 +1,7 @@
-/** The one way to spread work: some lanes, each of which takes the next item when it is free. */
+/** Processes items concurrently with a fixed number of lanes. Each lane takes the next item as soon as it is free. */
 import { availableParallelism } from "node:os";
 
-/** @param jobs  the number of lanes; null is one a processor */
+/** @param jobs the number of concurrent lanes, or null for one per CPU */
 export async function sideBySide<Item>(
   items: Iterable<Item>,
   jobs: number | null,

@@ -1,4 +1,4 @@
-/** `speed`: how fast clusters of several sizes are simulated, in this process alone. */
+/** The `speed` command: measures how fast a single process simulates clusters of various sizes. */
 import { createCrypto } from "../digest/crypto.ts";
 import { standardMix } from "../plan/standard-mix.ts";
 import { kernelCast } from "../run/cast.ts";
@@ -13,14 +13,15 @@ import { type Column, startTable } from "./table.ts";
 const LENGTH_MAX = 86_400;
 const RUNS_MAX = 1_000;
 const RUNS_USUAL = 60;
-const SERVERS_USUAL = 1_000; // of all plans of a size together
+const SERVERS_USUAL = 1_000; // Default total number of servers across all scenarios of one cluster size.
 const TIMES_MAX = 100;
 const TIMES_USUAL = 3;
-const LARGE_MIN = 500; // servers: by then all is compiled, and a plan takes minutes
-const NEAR_BYTES = 4 * 1024 ** 2; // beyond what a core has for itself
+/** From this cluster size, a scenario runs only once by default: it takes minutes, so JIT warm-up is negligible. */
+const LARGE_MIN = 500;
+const NEAR_BYTES = 4 * 1024 ** 2; // exceeds a core's private caches
 const FAR_BYTES = 256 * 1024 ** 2;
 
-/** Virtual microseconds, microseconds of the processor, and events. */
+/** Simulated microseconds (`time`), CPU microseconds (`cpu`) and number of events (`steps`) of a run. */
 type Measured = Readonly<Record<"time" | "cpu" | "steps", number>>;
 
 const COLUMNS: readonly Column<Measured & { readonly size: number; readonly runs: number }>[] = [
@@ -66,7 +67,7 @@ latency of this machine, which dominates the speed of large clusters.`,
         const before = process.cpuUsage();
         const { failure, time, steps } = runScript(standardMix(seed, size, length), kernelCast, { crypto });
         const cpu = Math.min(process.cpuUsage(before).user, fastest.get(seed)?.cpu ?? Infinity);
-        // A run that fails ends early, so it would count for less than it is. Other commands look for failures.
+        // Exclude failed runs, which end early and would skew the result. Other commands search for failures.
         if (failure === null) fastest.set(seed, { time, steps, cpu });
         else if (turn < count)
           process.stderr.write(

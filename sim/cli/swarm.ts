@@ -1,4 +1,4 @@
-/** `swarm`: how near an upload comes to the least time in which every server can have it. */
+/** The `swarm` command: compares the time that an upload takes to reach every server with the theoretical minimum. */
 import { createCrypto } from "../digest/crypto.ts";
 import { PIECE_BYTES } from "../disk/file-bytes.ts";
 import { runSwarm, type Swarm } from "../measure/swarm.ts";
@@ -14,7 +14,9 @@ import { type Column, startTable } from "./table.ts";
 
 const PRICE_MAX = 100_000;
 const MB = 1e6;
-/** Blocks of all servers together that the whole kernel computes in some minutes. */
+/**
+ * Largest total of blocks over all servers that the full kernel simulates within minutes. Larger swarms use the model.
+ */
 const KERNEL_BLOCKS_MAX = 200_000;
 
 const asPrice: Read<number> = (option, text) => {
@@ -24,7 +26,9 @@ const asPrice: Read<number> = (option, text) => {
     : micros;
 };
 
-/** `100MB`, `1gbit`: a whole number and a thousand, a million or a billion of the unit. */
+/**
+ * Returns a parser for quantities such as `100MB` or `1gbit`: an integer, a decimal prefix (k, m or g) and the unit.
+ */
 function asQuantity(unit: string, most: number): Read<number> {
   const units = ["k", "m", "g"].map((prefix) => `${prefix}${unit}`);
   return (option, text) => {
@@ -39,10 +43,10 @@ function asQuantity(unit: string, most: number): Read<number> {
 type Row = Swarm & {
   readonly servers: number;
   readonly bytes: number;
-  /** Microseconds. */
+  /** CPU time that the simulation took, in microseconds. */
   readonly cpu: number;
   readonly how: string;
-  /** The seconds of the same swarm by the whole kernel. */
+  /** Replication time in seconds of the same swarm when simulated with the full kernel. */
   readonly byKernel: number | null;
 };
 
@@ -137,7 +141,7 @@ Large clusters use a model that runs only the block scheduler. Each server has o
   },
 });
 
-/** The share of the least time in the time that it took. */
+/** Formats the ratio of the theoretical minimum time to the measured time. */
 function efficiencyOf(times: Pick<Swarm, "seconds" | "leastSeconds"> | null): string {
   return times?.seconds == null ? "-" : (times.leastSeconds / times.seconds).toFixed(3);
 }

@@ -1,4 +1,7 @@
-/** `sweep`: every crash point of the storage programs, and everything that a power cut may leave there. */
+/**
+ * The `sweep` command: cuts the power at every crash point of the storage routines, and checks every disk state that
+ * can result.
+ */
 import { execFile } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
@@ -51,7 +54,7 @@ subset of up to 12 unsynced changes, and cuts the power again during recovery.`,
   },
 });
 
-/** In a process of its own. */
+/** Sweeps one scenario in a child process. */
 async function elsewhere({ name }: Story, how: CrashModel): Promise<Swept> {
   const words = [...process.execArgv, MAIN, "sweep", "--story", name, "--model", how, "--json"];
   try {

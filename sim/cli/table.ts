@@ -1,17 +1,17 @@
-/** Tables for people: right-aligned columns that are also the cells of a Markdown table. */
+/** Formats tables with right-aligned columns, which also serve as the rows of a Markdown table. */
 import { say } from "./command.ts";
 
 type Cells = readonly string[];
 export type Column<Row> = readonly [title: string, width: number, cell: (row: Row) => string | number];
 
-/** Each column is as wide as its widest cell. */
+/** Formats a complete table, making each column as wide as its widest cell. */
 export function tableOf(titles: Cells, rows: readonly Cells[]): string {
   const all = [titles, ...rows];
   const widths = titles.map((_, at) => Math.max(...all.map((row) => row[at]?.length ?? 0)));
   return all.map((row) => rowOf(row, widths)).join("\n");
 }
 
-/** For rows that take long to compute: prints the titles now. @returns prints a row */
+/** Prints the header immediately and returns a function that prints one row. Use it when rows are slow to compute. */
 export function startTable<Row>(columns: readonly Column<Row>[]): (row: Row) => void {
   const widths = columns.map(([, width]) => width);
   const print = (cells: Cells): void => say(rowOf(cells, widths));

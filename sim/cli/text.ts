@@ -1,4 +1,4 @@
-/** What a campaign says to people: its findings, and how to see a bad one again. */
+/** Formats the results of runs for the terminal, including the commands that reproduce a failure. */
 import { shellWord } from "./shell-word.ts";
 import type { Finding, Own } from "../check/check.ts";
 import { countOf, printCounts, sumOf, totalOf } from "../check/counts.ts";
@@ -10,7 +10,7 @@ import { ALWAYS_DUE } from "../run/own-promises.ts";
 import { printTime } from "../script/print-time.ts";
 import { SECOND } from "../world/timeline.ts";
 
-/** The part of the command line that names what was run, and the bug and the protocol, if it names them. */
+/** The arguments that reproduce a run: its seed or script (`what`), and any mutant or custom protocol. */
 export type Repeat = {
   readonly what: string;
   readonly mutant: string | null;
@@ -51,7 +51,7 @@ export function describeGreen(name: string, findings: readonly Finding[], second
   ].join("\n");
 }
 
-/** Lines of a script that met nothing to change in any of its runs. */
+/** Lists the script lines that had no effect in any of the runs. */
 export function describeIdle(findings: readonly Finding[]): readonly string[] {
   return (findings[0]?.idle ?? [])
     .filter((line) => findings.every(({ idle }) => idle.includes(line)))

@@ -1,4 +1,4 @@
-/** `verbs`: how the lines of a script are written. */
+/** The `verbs` command: prints the syntax of script lines. */
 import type { Form } from "../script/form.ts";
 import { CLUSTER, FAILING_CALLS, VERBS } from "../script/script.ts";
 import { command, EXIT, say, Usage } from "./command.ts";

@@ -1,4 +1,4 @@
-/** Ways to look at one run: `--diagram` for a terminal, `--html FILE` for a browser. */
+/** Displays a single run as a text sequence diagram (`--diagram`) or as an HTML report (`--html FILE`). */
 import { basename } from "node:path";
 import type { Finding } from "../check/check.ts";
 import { diagramOf } from "../view/diagram.ts";
@@ -19,10 +19,10 @@ type Views = {
   readonly cast: string | null;
 };
 
-const COLUMNS = 80; // of a pipe
+const COLUMNS = 80; // diagram width if stdout is not a terminal
 const COLUMNS_MIN = 40;
 
-/** Runs it once more to record it, and shows it. Nothing when no view was asked for. */
+/** Repeats the run with recording enabled, and outputs the requested views. Returns null if none was requested. */
 export async function showViews(
   { diagram = false, html, mutant, cast }: Views,
   of: Of,
@@ -34,7 +34,7 @@ export async function showViews(
   if (recording?.digest !== digest)
     throw new Error(`recording the run changed its digest from ${digest} to ${recording?.digest}`);
   if (diagram) say(diagramOf(recording, Math.max(COLUMNS_MIN, process.stdout.columns ?? COLUMNS)).join("\n"));
-  // The folder of a file means nothing to a reader of the page.
+  // Use only the file's base name, because its directory means nothing to a reader of the report.
   if (html !== null) await writePage(html, { name: basename(name), recording, digest, mutant, cast });
   return finding;
 }

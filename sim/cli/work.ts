@@ -1,4 +1,4 @@
-/** What a command runs: seeds, a script, or a script with other seeds. */
+/** Turns a command's target (seeds, a script, or a script with other seeds) into an indexed list of runs. */
 import { readFile } from "node:fs/promises";
 import { text as textOf } from "node:stream/consumers";
 import { parseScript } from "../script/parse.ts";
@@ -10,7 +10,9 @@ import type { Task } from "./worker.ts";
 
 export type Of = Task["of"];
 
-/** What is run: how many, what each is and is called, and the words that name it on a command line. */
+/**
+ * An indexed list of runs. For each index it gives the input, a display name and the arguments that reproduce the run.
+ */
 export type Work = {
   readonly name: string;
   readonly count: number;
@@ -24,7 +26,7 @@ export async function workOf(what: What, part: Shard | null = null): Promise<Wor
   return what.kind === "seeds" ? seedsWork(what, shard) : await scriptWork(what, shard);
 }
 
-/** @param how  what is asked of the run at each place */
+/** @param how returns the task options for the run at each index */
 export function* tasksOf(work: Work, how: (at: number) => Omit<Task, "of"> = () => ({})): Iterable<Task> {
   for (let at = 0; at < work.count; at++) yield { of: work.of(at), ...how(at) };
 }
@@ -65,7 +67,10 @@ async function scriptWork(what: ScriptFile, shard: Shard): Promise<Work> {
   };
 }
 
-/** With the kernel, the script of another protocol would pass, as if its bug were gone. */
+/**
+ * Reads a script. Rejects a custom protocol's script if `--cast` is missing, because it would misleadingly pass on the
+ * kernel.
+ */
 export async function readScript({ file, hasCast }: ScriptFile): Promise<string> {
   const script = await readText(file);
   const found = /^\/\/ cast: (.+)/m.exec(script) ?? /^\/\/ fails: own_\w+/m.exec(script);

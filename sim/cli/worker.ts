@@ -1,5 +1,6 @@
-/** A process that judges scripts, one at a time, for the process that started it. */
-import { takeCoverage } from "./coverage.ts"; // first: it counts what runs after it
+/** The worker process: runs and checks one script at a time on behalf of its parent. */
+// Keep this import first, because coverage is collected only for code that loads after it.
+import { takeCoverage } from "./coverage.ts";
 import { check, type Finding } from "../check/check.ts";
 import type { Limits } from "../../kernel/config.ts";
 import { setSwitches } from "./bugs/switched.ts";
@@ -17,7 +18,10 @@ import { storyOf } from "../view/story.ts";
 import { recordRun, type States } from "../view/record.ts";
 
 export type Task = {
-  /** `drawnFrom`: what fast-check finds in so many runs from that seed; a cluster at rest, when it finds nothing. */
+  /**
+   * The input: a seed, a script, or a fast-check search of `runs` scripts from the seed `drawnFrom`. If that search
+   * finds no failure, an empty script is run.
+   */
   readonly of:
     | { readonly seed: number }
     | { readonly script: string }
@@ -25,26 +29,26 @@ export type Task = {
   readonly twice?: boolean;
   readonly hashed?: boolean;
   readonly shrinkRunsMax?: number;
-  /** The setting of `bugs/switched.ts`. */
+  /** The active variant of each mutated function (see `bugs/switched.ts`). */
   readonly versions?: readonly number[];
-  /** Limits of the servers that are not as they usually are. */
+  /** Overrides of the servers' default limits. */
   readonly limits?: Partial<Limits>;
   readonly nodes?: number | null;
   readonly sent?: boolean;
   readonly past?: number;
-  /** Every event as a line of JSON; why it failed, in sentences. */
+  /** Requests every event as a JSON line. `story` requests the causal trace of a failure. */
   readonly trace?: boolean;
   readonly story?: boolean;
-  /** Everything that a view shows; or events alone, without the state of each host. */
+  /** Requests a recording for display: `all` includes the state of each host, and `events` omits it. */
   readonly record?: "all" | "events";
 };
 export type Answer =
-  /** With the seconds of processor time that it took. */
+  /** The task completed, using `seconds` of CPU time. */
   | { readonly ok: true; readonly finding: Finding; readonly seconds: number }
-  /** The simulator itself failed, or the file of `--cast` has a mistake. */
+  /** The simulator itself failed or, if `isMistake` is set, the `--cast` file misuses the API. */
   | { readonly ok: false; readonly error: string; readonly isMistake?: true };
 
-const WHOLE_STEPS_MAX = 20_000; // about 2 MB of a page
+const WHOLE_STEPS_MAX = 20_000; // about 2 MB of HTML report
 
 let crypto = createCrypto(await createFastCrypto());
 
@@ -65,7 +69,8 @@ async function answer({
   ...asked
 }: Task): Promise<Answer> {
   const before = process.cpuUsage();
-  if (setSwitches(versions)) crypto = crypto.afresh(); // it shares bytes, which a bug may have changed
+  // Discard the crypto cache, because the previous mutant may have modified its shared buffers.
+  if (setSwitches(versions)) crypto = crypto.afresh();
   let cast: Cast | null = null;
   try {
     cast = castOf(limits);
@@ -92,14 +97,17 @@ async function answer({
   }
 }
 
-/** Of a long run, of the host that failed alone: a page computes the others when they are looked at. */
+/**
+ * Selects the hosts whose state is recorded. A long run records only the failed host; the HTML report recomputes the
+ * others.
+ */
 function statesOf(record: "all" | "events", { steps, trouble }: Finding): States {
   if (record === "events") return [];
   if (steps <= WHOLE_STEPS_MAX) return "all";
   return trouble?.kind === "violation" && trouble.failure.host !== null ? [trouble.failure.host] : [];
 }
 
-/** fast-check is read only where it is wanted. */
+/** Searches for a failing script with fast-check, which is imported lazily because most tasks do not need it. */
 async function drawn(
   search: { readonly runs: number; readonly drawnFrom: number },
   cast: Cast,

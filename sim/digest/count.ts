@@ -1,6 +1,8 @@
 /**
- * A trace that counts and hashes nothing: for measurements, which compare no run with another. A block that a thousand
- * servers have is hashed three times on the way to each of them, which is a sixth of all the time.
+ * A trace that only counts events and hashes nothing, for benchmarks that never compare two runs.
+ *
+ * With a thousand servers, a full trace hashes each block three times on its way to each server, which takes a sixth of
+ * the run time.
  */
 import { assert } from "../../kernel/assert.ts";
 import type { Timeline } from "../world/timeline.ts";
@@ -27,7 +29,7 @@ export function createCount(timeline: Timeline): Trace {
     },
     absorb() {},
     digest() {
-      assert(false, "what is only counted has no digest");
+      assert(false, "a counting trace has no digest");
     },
     steps: () => steps,
     recent: () => (last === null ? [] : [last]),

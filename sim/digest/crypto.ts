@@ -1,6 +1,8 @@
 /**
- * Digests and signatures, each computed once for all hosts: they are pure functions of their bytes, so that sharing
- * the answers changes none. What computes them may be another library than the kernel's, with the same answers.
+ * Memoised hashing and signing, shared by all simulated hosts.
+ *
+ * Digests and signatures are pure functions of their input, so sharing the cache does not affect a run. The primitives
+ * may come from a different library than the kernel's, provided that the results are identical.
  */
 import { blake2b } from "@noble/hashes/blake2.js";
 import { sha512_256 } from "@noble/hashes/sha2.js";
@@ -14,15 +16,15 @@ import { createPieces, type Pieces } from "./pieces.ts";
 
 const ANSWERS_MAX = 20_000;
 
-/** What computes; a fast library of the platform may stand in where there is one. */
+/** The underlying cryptographic functions. A faster platform library can replace the portable default. */
 export type Primitives = {
-  /** BLAKE2b-256, 32 bytes. */
+  /** Returns the 32-byte BLAKE2b-256 hash. */
   blake2b(bytes: Uint8Array): Uint8Array;
-  /** SHA-512/256, 32 bytes. */
+  /** Returns the 32-byte SHA-512/256 hash. */
   sha512(bytes: Uint8Array): Uint8Array;
-  /** Ed25519 by the strict rule, under a key that `parsePublicKey` would accept. */
+  /** Verifies an Ed25519 signature in strict mode. The key must be one that `parsePublicKey` accepts. */
   verify(key: PublicKey, payload: Uint8Array, signature: Uint8Array): boolean;
-  /** `secret` is a 32-byte seed. */
+  /** Returns an Ed25519 signature. `secret` is the 32-byte seed of the private key. */
   sign(secret: Uint8Array, payload: Uint8Array): Uint8Array;
   publicKeyOf(secret: Uint8Array): PublicKey;
 };
@@ -36,14 +38,14 @@ export const PORTABLE: Primitives = {
 };
 
 export type Crypto = Pick<Pieces, "shared" | "pack" | "unpack"> & {
-  /** BLAKE2b-256. */
+  /** Returns the BLAKE2b-256 hash in hexadecimal. */
   digest(bytes: Uint8Array): Digest;
-  /** 32 bytes that must not be changed. */
+  /** Returns a 32-byte hash. The array is shared, so callers must not modify it. */
   digestBytes(algorithm: HashName, bytes: Uint8Array): Uint8Array;
   verify(check: SignatureCheck): boolean;
   sign(secret: Uint8Array, payload: Uint8Array): Uint8Array;
   publicKeyOf(secret: Uint8Array): PublicKey;
-  /** By the same libraries, with no answers yet. */
+  /** Returns a new instance with the same primitives and empty caches. */
   afresh(): Crypto;
 };
 
@@ -75,7 +77,7 @@ export function createCrypto(primitives: Primitives = PORTABLE): Crypto {
   };
 }
 
-/** Answers by name, each made once, until there are so many that all are forgotten. */
+/** Creates a memoisation cache with string keys. The whole cache is cleared when it reaches `ANSWERS_MAX` entries. */
 function bounded<T>(): (name: string, make: () => T) => T {
   const known = new Map<string, T>();
   return (name, make) => {

@@ -1,9 +1,14 @@
 /**
- * Arrays of bytes that are never changed, one for all with the same content, each with its digests: what a thousand
- * disks hold of one image is in memory once, and is digested once.
+ * Interns immutable byte arrays and caches their digests, so that an image on a thousand simulated disks is stored and
+ * hashed only once.
  *
- * An array is found by its identity first, or by its place in a buffer where the same bytes were met before: a block in a
- * frame is looked at through a new view by each reader. Then by a sketch of its content and a comparison of all.
+ * A lookup tries three things in order:
+ *
+ * 1. The identity of the array.
+ * 2. Its buffer and offset, because each reader of a frame creates a new view of the same block.
+ * 3. A hash of sampled bytes, followed by a full comparison.
+ *
+ * Callers must never modify an array after passing it in.
  */
 import type { HashName } from "../../kernel/index/packed.ts";
 
@@ -12,12 +17,14 @@ type Piece = {
   readonly digests: { [name in HashName]?: Uint8Array };
 };
 
-/** Of one buffer, by where an array began in it. */
+/** The interned arrays that were found in one buffer, keyed by byte offset. */
 type Met = Map<number, Piece>;
 
 /**
- * A message on its way. Of a block or an index that ends it only the piece is kept: with a thousand servers tens of thousands are on
- * their way at once, and each that has a buffer of its own for so long makes the collector look through all the memory.
+ * An in-flight message, split into a header and an interned payload (a trailing block or index).
+ *
+ * With a thousand servers, tens of thousands of messages are in flight. A long-lived buffer for each would force full
+ * garbage collections.
  */
 export type Parcel = {
   readonly length: number;
@@ -26,19 +33,20 @@ export type Parcel = {
 };
 
 export type Pieces = {
-  /** The array that stands for all with these bytes: a copy of the first that came. */
+  /** Returns the canonical array with this content, which is a copy of the first one seen. */
   shared(bytes: Uint8Array): Uint8Array;
-  /** 32 bytes, computed once. */
+  /** Returns the 32-byte hash of `bytes`, computing it only once for each content. */
   digest(name: HashName, bytes: Uint8Array): Uint8Array;
-  /** Of a long message that ends with a string of bytes, these are kept as a piece; all else as it is. */
+  /** Interns the trailing byte string of a long message. Other messages are wrapped unchanged. */
   pack(bytes: Uint8Array): Parcel;
   unpack(parcel: Parcel): Uint8Array;
 };
 
-const BYTES_MAX = 512 * 1024 * 1024; // of all arrays together; then all are forgotten
+const BYTES_MAX = 512 * 1024 * 1024; // Total size of the interned arrays above which the table is cleared.
 const SAMPLES = 32;
-const HEAD_BYTES_MAX = 100; // of an answer with data: its kind, name and number
-const MET_BYTES_MIN = 2_048; // a shorter one is compared in less time than its buffer is found
+/** Maximum size of the fields (kind, name and number) that precede the payload of a response. */
+const HEAD_BYTES_MAX = 100;
+const MET_BYTES_MIN = 2_048; // For shorter arrays, comparing the content is faster than looking up the buffer.
 
 export function createPieces(
   compute: { readonly [name in HashName]: (bytes: Uint8Array) => Uint8Array },
@@ -106,7 +114,7 @@ export function createPieces(
   };
 }
 
-/** Where the string of bytes begins that is the last item of a message (RFC 8949, section 3.1); -1 where there is none. */
+/** Returns the offset of the CBOR byte string that ends the message (RFC 8949, section 3.1), or -1 if there is none. */
 function startOfEnd(bytes: Uint8Array): number {
   for (let at = 0; at < HEAD_BYTES_MAX; at++) {
     const width = bytes[at] === 0x59 ? 2 : bytes[at] === 0x5a ? 4 : 0;
@@ -118,7 +126,7 @@ function startOfEnd(bytes: Uint8Array): number {
   return -1;
 }
 
-/** Tells most bytes apart by a few of them. */
+/** Hashes a small sample of the bytes, which is enough to distinguish most arrays. */
 function sketch(bytes: Uint8Array): number {
   const { length } = bytes;
   const step = Math.max(1, Math.floor(length / SAMPLES));
@@ -129,7 +137,7 @@ function sketch(bytes: Uint8Array): number {
   return hash;
 }
 
-/** As `equalBytes`, sixteen bytes at once, wherever they lie. */
+/** A faster `equalBytes` that compares 16 bytes at a time, at any alignment. */
 export function equalWords(a: Uint8Array, b: Uint8Array): boolean {
   if (a === b) return true;
   if (a.length !== b.length) return false;
@@ -141,7 +149,7 @@ export function equalWords(a: Uint8Array, b: Uint8Array): boolean {
 }
 
 const WORDS_BYTES_MIN = 64;
-/** Node has a faster way; a run in a browser has not. */
+/** Node.js has a native `Buffer.compare`, which is faster. Browsers do not. */
 const { Buffer: ofNode } = globalThis as {
   Buffer?: { readonly compare: (this: void, a: Uint8Array, b: Uint8Array) => number };
 };
@@ -162,5 +170,5 @@ function equalViews(a: DataView, b: DataView, length: number): boolean {
 }
 
 function word(view: DataView, at: number): number {
-  return view.getInt32(at, true); // the order of most machines, which costs nothing there
+  return view.getInt32(at, true); // Little-endian reads need no byte swap on most CPUs.
 }

@@ -1,24 +1,26 @@
 /**
- * A hash of plain values in the order in which they come: four 32-bit lanes of multiply and rotate, not for secrets.
- * Long arrays of bytes are summed up once: a caller never changes one that it has handed over. So are texts, most of which
- * are names of fields and hosts that come again and again.
+ * An incremental, order-sensitive hash of plain values. It uses four 32-bit multiply-and-rotate lanes and is not
+ * cryptographic.
+ *
+ * The hashes of long byte arrays are cached by identity, so callers must never modify an array after passing it in.
+ * String hashes are cached too, because most strings are recurring field and host names.
  */
 import { type Sum, sumOfText } from "./text-sum.ts";
 
 export type RollingHash = {
   number(value: number): void;
   text(value: string): void;
-  /** Any plain value, by its kind, content and order. */
+  /** Adds any plain value to the hash, including its type and the order of its elements. */
   plain(value: unknown): void;
-  /** 32 bits of all so far. */
+  /** Returns a 32-bit hash of all input so far. */
   short(): number;
-  /** 32 hex digits of all so far. */
+  /** Returns a hash of all input so far as 32 hex digits. */
   digest(): string;
 };
 
-const NUMBER = 0x517cc1b7; // no text has the sum of a number, but by chance
+const NUMBER = 0x517cc1b7; // This tag makes numbers hash differently from strings.
 const SUMMED_BYTES_MIN = 64;
-const REMEMBERED_BYTES_MIN = 2_048; // a shorter one is summed up in less time than it is found
+const REMEMBERED_BYTES_MIN = 2_048; // For shorter arrays, hashing again is faster than a cache lookup.
 
 export function createRollingHash(): RollingHash {
   let a = 0x1e3779b9;
@@ -36,7 +38,7 @@ export function createRollingHash(): RollingHash {
     b ^= b >>> 15;
   }
 
-  /** 64 bits at once, as sums are. */
+  /** Mixes a 64-bit value, given as two halves, into the state. */
   function pair(low: number, high: number): void {
     a = Math.imul(a ^ low, 0x85ebca6b);
     a = (a << 13) | (a >>> 19);
@@ -44,7 +46,9 @@ export function createRollingHash(): RollingHash {
     b ^= b >>> 15;
   }
 
-  /** The other half of the state follows after each thing, so that all of it depends on everything. */
+  /**
+   * Folds lanes `a` and `b` into `c` and `d` after each object or short array, so that every lane depends on all input.
+   */
   function settle(): void {
     c = (Math.imul(c ^ a, 0x27d4eb2f) + b) | 0;
     c ^= c >>> 16;
@@ -73,7 +77,7 @@ export function createRollingHash(): RollingHash {
       for (let at = 0; at < value.length; at++) word(value[at] as number);
       return settle();
     }
-    // One packet goes to several addresses.
+    // Cache the hash of the last array, because one packet is often sent to several addresses.
     if (value !== last) {
       last = value;
       lastSum = value.length < REMEMBERED_BYTES_MIN ? sumOf(value) : rememberedSum(value);
@@ -139,7 +143,7 @@ export function createRollingHash(): RollingHash {
   };
 }
 
-/** 64 bits of the content, four bytes at a step. */
+/** Returns a 64-bit hash of the bytes, processing four at a time. */
 function sumOf(bytes: Uint8Array): Sum {
   const count = bytes.length >> 2;
   const aligned = bytes.byteOffset % 4 === 0 ? bytes : bytes.slice();

@@ -1,23 +1,30 @@
 /**
- * The state of a machine as a number, in another order, and as a copy that is compared: what two equal runs have to
- * agree on besides what they do. A state is plain data. The order of a map or a set counts, unless it is a bag: then it
- * must not matter.
+ * Hashes, shuffles and copies the state of a state machine, so that the determinism check can compare states as well as
+ * effects.
+ *
+ * State is plain data. The iteration order of a map or set is significant, unless its field is declared unordered (a
+ * "bag"). The order of such a collection must never affect behaviour, which `disorder` tests. Fields in `DERIVED` are
+ * ignored.
  */
 import { DERIVED } from "../../kernel/node/known.ts";
 import { type Prng, shuffle } from "../../kernel/prng.ts";
 import { type Sum, sumOfText } from "./text-sum.ts";
 
+/** Gives access to the state of a state machine. */
 export type Known = {
   readonly inspect: () => object;
-  /** Names of the fields whose maps and sets are bags. */
+  /** Names of the fields whose maps and sets are unordered ("bags"), so that their iteration order is ignored. */
   readonly bags: ReadonlySet<string>;
 };
 
-/** Sums of names of fields, of which there are few; null where the field is left out. */
+/** Cache of the hashes of field names. Null means that the field is excluded from the digest. */
 const names = new Map<string, Sum | null>();
 const NAMES_MAX = 10_000;
 
-/** Looked up for each field of a state after each event: once, for both answers. */
+/**
+ * Returns the hash of a field name, or null for an excluded field. One lookup serves both purposes, because this runs
+ * for every field after every event.
+ */
 function sumOfName(name: string): Sum | null {
   const known = names.get(name);
   if (known !== undefined) return known;
@@ -34,7 +41,7 @@ const LIST = 6;
 const TABLE = 7;
 const RECORD = 8;
 
-/** 32 bits: by kind, content, and order where that counts. */
+/** Returns a 32-bit hash of the state, covering types, values, and the order of ordered collections. */
 export function stateDigest({ inspect, bags }: Known): number {
   function digest(value: unknown, field: string): number {
     switch (typeof value) {
@@ -82,7 +89,7 @@ export function stateDigest({ inspect, bags }: Known): number {
   return digest(inspect(), "") >>> 0;
 }
 
-/** Puts the entries of every bag into another order, but for one that is something else by another name. */
+/** Shuffles every unordered map and set, unless an ordered field refers to the same collection. */
 export function disorder({ inspect, bags }: Known, prng: Prng): void {
   const found = new Set<Map<unknown, unknown> | Set<unknown>>();
   const kept = new Set<unknown>();
@@ -121,7 +128,7 @@ function reorder(bag: Map<unknown, unknown> | Set<unknown>, prng: Prng): void {
   }
 }
 
-/** A copy that does not change any more, with bags in the order of their keys. */
+/** Returns a deep copy of the state, in which unordered collections are sorted by key. */
 export function stateCopy({ inspect, bags }: Known): unknown {
   const copy = (value: unknown, field: string): unknown => {
     if (typeof value !== "object" || value === null) return value;
@@ -144,7 +151,10 @@ export function stateCopy({ inspect, bags }: Known): unknown {
   return copy(inspect(), "");
 }
 
-/** An index is told by the image that it is the index of, and is never changed. */
+/**
+ * Returns the image ID if `value` is an index, or null otherwise. Indexes are immutable, so the ID can stand in for the
+ * content.
+ */
 function imageOf(value: object): string | null {
   const { image, hashes } = value as { readonly image?: unknown; readonly hashes?: unknown };
   return typeof image === "string" && hashes !== undefined ? image : null;

@@ -1,4 +1,7 @@
-/** 64 bits of a text. Sums of short texts are cached for the whole process; the cache changes no result. */
+/**
+ * A 64-bit non-cryptographic string hash. Hashes of short strings are cached for the whole process, which does not
+ * affect results.
+ */
 
 export type Sum = { readonly low: number; readonly high: number };
 

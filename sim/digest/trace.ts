@@ -1,6 +1,7 @@
 /**
- * A rolling hash of everything that happened, in order. Two runs with equal digests did the same; the last moments are
- * kept to be shown.
+ * The trace of a run: a rolling hash of every event and effect, in order.
+ *
+ * Two runs with equal digests behaved identically. The most recent steps are retained for failure reports.
  */
 import type { Effect } from "../../kernel/effect.ts";
 import type { Event } from "../../kernel/event.ts";
@@ -9,20 +10,21 @@ import { type Known, stateDigest } from "./state-digest.ts";
 import { sumOfText } from "./text-sum.ts";
 import type { Timeline } from "../world/timeline.ts";
 
+/** One step of a state machine: an event and the effects that it produced. */
 export type Moment = {
-  /** Counts from 1. */
+  /** Sequence number of the step, starting at 1. */
   readonly step: number;
-  /** Virtual microseconds. */
+  /** Virtual time in microseconds. */
   readonly time: number;
   readonly host: string;
   readonly event: Event;
   readonly effects: readonly Effect[];
-  /** Number of the event or the fault that is behind it, and its own; events and notes are counted together. */
+  /** ID of the event or fault that caused this step. Events and notes share one ID sequence. */
   readonly cause: number;
   readonly id: number;
 };
 
-/** Something that is no event of a machine: a fault, a start, a power cut. */
+/** A trace entry that is not a state machine event, such as a fault, a process start or a power cut. */
 export type Note = {
   readonly id: number;
   readonly cause: number;
@@ -31,28 +33,28 @@ export type Note = {
   readonly host: string | null;
 };
 
-/** Told of everything that is hashed, in order; it must not change anything. */
+/** Callbacks that receive every hashed entry in order. They must not modify anything. */
 export type TraceReader = {
   readonly moment?: (moment: Moment, hash: number) => void;
   /**
-   * Called before its moment, after each event, with what the machine knows then, where it says so. The digest of that
-   * is computed when it is asked for: it takes longer than most events.
+   * Called after each event, before `moment`, if the state machine exposes its state. The digest is computed lazily,
+   * because it takes longer than most events.
    */
   readonly state?: (digest: () => number, known: Known) => void;
   readonly note?: (note: Note) => void;
 };
 
 export type Trace = {
-  /** `known`: what the machine knows after it; a part of the digest where it is `due`. */
+  /** Records a step. `known` is the state after the step, and is added to the digest only if `due` is true. */
   record(host: string, event: Event, effects: readonly Effect[], known?: Known | null, due?: boolean): Moment;
-  /** Something that is no event of a machine, at a host where it has one; returns its number. */
+  /** Records an entry that is not a state machine event, optionally for one host, and returns its ID. */
   note(text: string, host?: string): number;
-  /** A plain value that belongs to what happened, like the state of a machine now and then. */
+  /** Adds a plain value to the digest, such as a snapshot of a server's state. */
   absorb(value: unknown): void;
-  /** 32 hex digits of everything so far. */
+  /** Returns the hash of the whole run so far as 32 hex digits. */
   digest(): string;
   steps(): number;
-  /** The last moments, oldest first. */
+  /** Returns the most recent steps, oldest first. */
   recent(): readonly Moment[];
 };
 
@@ -100,7 +102,10 @@ export function createTrace(timeline: Timeline, reader: TraceReader = {}): Trace
   };
 }
 
-/** A peer file is a set: the order of its lines is no part of what happened. */
+/**
+ * Returns the form of an event that is hashed. A peer file is a set, so the order of its lines must not affect the
+ * digest.
+ */
 function canonical(event: Event): unknown {
   if (event.kind !== "peers_resolved") return event;
   const { kind, peers } = event;
@@ -110,7 +115,7 @@ function canonical(event: Event): unknown {
   return { kind, count: peers.length, sum };
 }
 
-/** One line for people: values in short, bytes by their number. */
+/** Formats a step for humans, truncating long values and showing only the length of binary data. */
 export function printMoment({ step, time, host, event, effects }: Moment): string {
   const lines = [`${step} ${(time / 1000).toFixed(3)}ms ${host} < ${brief(event)}`];
   for (const effect of effects) lines.push(`    > ${brief(effect)}`);
@@ -124,7 +129,7 @@ function brief(value: { readonly kind: string }): string {
 
 function briefValue(value: unknown): string {
   if (value instanceof Uint8Array) {
-    // Other protocols may send text.
+    // Print ASCII payloads as text, because user-defined protocols may send text messages.
     const isText = value.length > 0 && value.every((byte) => byte >= 0x20 && byte < 0x7f);
     return isText
       ? `"${briefValue(String.fromCharCode(...value.subarray(0, 41)))}"`

@@ -1,4 +1,4 @@
-/** What each call of the file-system port does to a simulated disk. */
+/** Implements each call of the file-system port on a simulated disk, with the semantics and error codes of Linux. */
 import { assert, unreachable } from "../../kernel/assert.ts";
 import {
   type FileName,
@@ -20,22 +20,22 @@ import { type DirectoryNode, type FileNode, isWithin, type Node, sortedNames, st
 import { findBlock, sumBlocks } from "./sums.ts";
 import { resized, sliceOf, written } from "./file-bytes.ts";
 
-const LINKS_MAX = 65_000; // ext4
+const LINKS_MAX = 65_000; // hard link limit of ext4
 const PAGE_BYTES = 4096;
-const TARGET_BYTES_MAX = 4095; // PATH_MAX without its NUL
+const TARGET_BYTES_MAX = 4095; // PATH_MAX minus the terminating NUL
 
-/** `under` is the root by which it was reached. */
+/** The state of an open handle. `under` is the root directory through which it was opened. */
 export type Open = {
   readonly node: Node;
   readonly writable: boolean;
-  /** The port's own, as of a root or a watch. */
+  /** True if the port itself owns the handle, as it does for root directories and watches. */
   readonly root: boolean;
   readonly under: RootName;
-  /** Opens below it stop at mount points by default. */
+  /** If true, opening a name below this handle refuses to cross a mount point by default. */
   readonly isConfined: boolean;
-  /** The volume that it is on; null for the disk itself. */
+  /** The mounted volume that contains the file, or null if the file is on the disk itself. */
   readonly mount: Mount | null;
-  /** Errors of write-back that it is not told of: of its file, and of its file system. */
+  /** The write-back error counts of the file and of its file system that this handle has already seen. */
   fileErrors: number;
   systemErrors: number;
 };
@@ -43,40 +43,49 @@ export type Open = {
 type Origin = Pick<Open, "under" | "isConfined" | "mount">;
 type OpenCall = Extract<FsCall, { readonly call: "open_directory" | "open_file" | "open_for_write" }>;
 
-/** A full disk still takes the pages that it has room for. */
+/** Truncates a write to the whole pages in its first half, to model a partial write to a full disk. */
 function partOf<Write extends { readonly bytes: Uint8Array }>(call: Write): Write {
   const pages = Math.floor(call.bytes.length / PAGE_BYTES / 2);
   return { ...call, bytes: call.bytes.subarray(0, pages * PAGE_BYTES) };
 }
 
-/** What a file system makes of names. */
+/** How a file system compares and limits file names. */
 export type NameRule = {
-  /** Names of one fold are one name; the first that was made is the one that is listed. */
+  /**
+   * Normalises a name, for example by case. Names that fold equally are one file, listed under the name that created
+   * it.
+   */
   readonly fold: (name: FileName) => string;
-  /** A longer one is `name_too_long`. */
+  /** Maximum length of a name. Longer names fail with `name_too_long`. */
   readonly bytesMax: number;
 };
 
-/** Called before each call; a code makes the call fail. What it throws reaches the code that drives the program. */
+/**
+ * Runs before each call, and returns an error code to make the call fail. An exception propagates to the driver of the
+ * storage routine.
+ */
 export type FaultHook = (call: FsCall) => FsCode | null;
 
 export type DiskCalls = {
   readonly perform: (call: FsCall) => FsValue;
   readonly handles: ReadonlyMap<Handle, Open>;
-  /** All handles end, and all locks. */
+  /** Closes all handles and releases all locks. */
   readonly endHandles: () => void;
   readonly setFaultHook: (hook: FaultHook | null) => void;
   readonly setNames: (root: RootName, rule: NameRule) => void;
-  /** Write-back of all that is not synced fails; `isTold`: another program syncs the disk after that. */
+  /**
+   * Fails the write-back of all unsynced data. If `isTold` is true, another process then syncs the disk and consumes
+   * the error.
+   */
   readonly loseWrites: (isTold: boolean) => void;
-  /** Whether the last write has left the bytes of its file as they were. */
+  /** Returns true if the last write stored the same bytes that the file already had. */
   readonly hasRewritten: () => boolean;
   readonly callCount: () => number;
-  /** The first call that has tried to modify a mounted volume, in words. */
+  /** Describes the first call that tried to modify a mounted volume, or returns null. */
   readonly volumeWrite: () => string | null;
 };
 
-/** A root can be moved: it gets another name, and keeps its files. */
+/** Returns the new name of a root directory that the operator has moved. Both names resolve to the same files. */
 export function otherNameOf(root: RootName): RootName {
   return `${root}${MOVED}` as RootName;
 }
@@ -101,8 +110,8 @@ export function createDiskCalls(
   const rules = new Map<RootName, NameRule>();
   let calls = 0;
   let volumeWrite: string | null = null;
-  let handleCount = 2; // as descriptors, counted from 3
-  /** The call that is being performed. */
+  let handleCount = 2; // Handles start at 3, like file descriptors.
+  /** Name of the call in progress, for error messages. */
   let current: FsCall["call"] = "checkpoint";
 
   function fail(code: FsCode): never {
@@ -120,7 +129,7 @@ export function createDiskCalls(
   }
   function file(handle: Handle): FileNode {
     const { node } = opened(handle);
-    assert(node.kind !== "link", "a link is never opened");
+    assert(node.kind !== "link", "a symbolic link is never opened");
     return node.kind === "file" ? node : fail("is_a_directory");
   }
   function writable(handle: Handle, code: FsCode): FileNode {
@@ -133,7 +142,7 @@ export function createDiskCalls(
   function mountAt(dir: Handle, name: FileName): Mount | null {
     return mounts.isEmpty() ? null : mounts.at(directory(dir), name);
   }
-  /** Follows a name onto a mounted volume, if the call's policy allows that. */
+  /** Resolves a name, crossing onto a mounted volume if the call's mount policy allows it. */
   function resolve(call: OpenCall): { readonly node: Node; readonly origin: Origin } {
     const [node, parent] = [existing(call.dir, call.name), opened(call.dir)];
     const mount = mountAt(call.dir, call.name);
@@ -145,7 +154,8 @@ export function createDiskCalls(
   }
   function checkVolume(call: FsCall): void {
     if (call.call === "rename" && opened(call.fromDir).node !== opened(call.toDir).node) {
-      // A whole tree changes its name within its base directory. Any other rename would take a mount into another version.
+      // Whole trees are only renamed within their base directory. Any other rename would move a mount point into a
+      // different version.
       const moved = directory(call.fromDir).entries.get(call.from);
       if (moved?.kind === "directory" && mounts.below(moved).length > 0)
         volumeWrite ??= `rename of ${call.from}, which contains a mount point`;
@@ -173,7 +183,10 @@ export function createDiskCalls(
     touch(node, true);
   }
 
-  /** The name that a directory has for this one, if it has one. */
+  /**
+   * Returns the existing entry name that is equivalent to `name` under the folding rule, or `name` itself if there is
+   * none.
+   */
   function stored(dir: Handle, name: FileName): FileName {
     const rule = rules.get(under(dir));
     if (rule === undefined) return name;
@@ -235,7 +248,7 @@ export function createDiskCalls(
       }
       case "close": {
         const { node, root } = opened(call.handle);
-        assert(!root, "the port keeps its roots");
+        assert(!root, "root handles are never closed");
         handles.delete(call.handle);
         if (locks.get(node) === call.handle) locks.delete(node);
         return undefined;
@@ -249,7 +262,7 @@ export function createDiskCalls(
       case "list_mounts":
         return mounts.below(directory(call.dir));
       case "read":
-        if (call.length === 0) return new Uint8Array(0); // nothing is asked of the system
+        if (call.length === 0) return new Uint8Array(0); // An empty read makes no system call.
         return sliceOf(file(call.handle).bytes, call.offset, call.offset + call.length);
       case "write":
         return write(call);
@@ -417,7 +430,10 @@ export function createDiskCalls(
     }
   }
 
-  /** A sync that fails has tried to write. One that is not supported has touched nothing. */
+  /**
+   * Loses the unsynced data, because a failed sync has attempted write-back. This does not apply to an `unsupported`
+   * sync.
+   */
   function failSync(call: FsCall): void {
     if (call.call === "sync") {
       log.lose(opened(call.handle).node);
@@ -436,7 +452,9 @@ export function createDiskCalls(
     handles.set(handle, { node, writable, root, under, isConfined, mount, fileErrors, systemErrors });
     return handle;
   }
-  /** Told once. */
+  /**
+   * Returns true if the file has a write-back error that this handle has not seen. Each error is reported only once.
+   */
   function hasFileError(handle: Handle): boolean {
     const own = opened(handle);
     if (own.node.kind !== "file" || own.node.errors.count === own.fileErrors) return false;
@@ -444,7 +462,10 @@ export function createDiskCalls(
     own.fileErrors = own.node.errors.count;
     return true;
   }
-  /** Told once. */
+  /**
+   * Returns true if the file system has a write-back error that this handle has not seen. Each error is reported only
+   * once.
+   */
   function hasSystemError(handle: Handle): boolean {
     const own = opened(handle);
     const { device } = own.node;
@@ -471,7 +492,7 @@ export function createDiskCalls(
     const walk: DirectoryNode[] = [];
     for (const node of roots.values()) add(node);
     for (const { node } of handles.values()) add(node);
-    // A file that is only in the log may come back with its old name.
+    // Include files that only the directory log refers to, because a crash may restore their old names.
     for (const { edits } of log.operations())
       for (const { from, to } of edits) {
         add(from);

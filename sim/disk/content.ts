@@ -1,6 +1,8 @@
 /**
- * The trees that scripts upload, each a pure function of its number and sizes. Two numbers share about half of their
- * files, so that a replace finds something to link.
+ * Generates the directory trees that scripts upload, and writes them to a client's disk.
+ *
+ * A tree is a pure function of its content number, file count and maximum file size. Each file is the common variant in
+ * about half of the trees, so that a replacement finds files to hard-link.
  */
 import { below, chance, keyed, next, type Prng } from "../../kernel/prng.ts";
 import {
@@ -27,25 +29,30 @@ export type ContentEntry =
   | { readonly kind: "file"; readonly bytes: Uint8Array; readonly executable: boolean }
   | { readonly kind: "link"; readonly target: ByteString };
 
-/** By path (`a/b`, one byte a character), each directory before what is in it. */
+/**
+ * A directory tree as a map from path (`a/b`, one byte per character) to entry. Each directory precedes its children.
+ */
 export type Content = ReadonlyMap<string, ContentEntry>;
 
 const ODD_NAMES = ["plain", "two words", "tab\there", "new\nline", "ünï", "back\\slash", "-dash", "#7"];
-const LONG_NAME = "long".repeat(63); // 252 bytes of the 255 that a file system takes
-/** Names that some file systems take for one: by case, and by the form of a letter. */
+const LONG_NAME = "long".repeat(63); // 252 bytes, just under the usual limit of 255
+/** Pairs of names that collide on file systems that ignore case or normalise Unicode. */
 const ALIKE = ["Same", "same", "u\u0308", "\u00fc", "a;", "a\u037e"];
-/** Trees from this number on have a name that is not UTF-8, which servers of 0.6.12 do not survive. */
+/** Content numbers from this value up include a file name that is not UTF-8, which crashes Ciruela 0.6.12 servers. */
 export const NOT_TEXT = 1_000;
-/** Files from this number on are in as many directories as a large project has. */
+/** Files with this index or higher are spread over 90 directories instead of 3, as in a large project. */
 const MANY_FILES = 180;
 const BLOCK_BYTES = 32_768;
-/** Trees from this number on have names that some file systems take for one. */
+/** Content numbers from this value up include two file names that differ only in case. */
 export const ALIKE_FROM = 900;
 
-/** Trees with numbers from here on are versions of one: each bit of the rest of the number changes one thing. */
+/**
+ * The range of content numbers that are small variations of one tree. Each bit of the offset from `from` toggles one
+ * change.
+ */
 export const SMALL_CHANGES = { from: 600, bits: 8 } as const;
 
-/** Trees with these numbers have the same files, in a directory that is named after the number. */
+/** The range of content numbers whose trees have identical files, in a directory that is named after the number. */
 export const RENAMED = { from: 860, count: 40 } as const;
 
 export function contentOf(number: number, files: number, bytesMax: number): Content {
@@ -66,7 +73,7 @@ export function contentOf(number: number, files: number, bytesMax: number): Cont
     content.set(byteStringOfText(fileNameOf(file)), {
       kind: "file",
       bytes: bytesOfFile(number, version, file, bytesMax),
-      // Drawn apart from the bytes: what may be linked may not be linked everywhere.
+      // Choose the mode independently of the content, so that some files with equal content cannot be hard-linked.
       executable: chance(keyed("mode", String(number), String(file)), 1, 4),
     });
   }
@@ -81,7 +88,7 @@ export function contentOf(number: number, files: number, bytesMax: number): Cont
       content.set(byteStringOfText(name), { kind: "file", bytes: someBytes(draw, 10), executable: false });
   if (number >= NOT_TEXT)
     content.set("not\xfftext", { kind: "file", bytes: someBytes(draw, 100), executable: false });
-  // What tells this number from every other, also when all files happen to be common.
+  // Add a file with the content number, so that trees differ even if all their other files are equal.
   content.set("number", {
     kind: "file",
     bytes: bytesOf(byteStringOfText(String(number))),
@@ -130,7 +137,7 @@ function withChanges(bits: number, files: number, bytesMax: number): Content {
   return content;
 }
 
-/** The path of a file in every tree that has so many. */
+/** Returns the path of the file with this index, which is the same in every tree. */
 export function fileNameOf(file: number): string {
   const name = `${ODD_NAMES[file % ODD_NAMES.length]}${file}`;
   return file % 4 === 0 ? name : `${folderOf(file)}/${name}`;
@@ -140,7 +147,7 @@ function folderOf(file: number): string {
   return `sub${file % (file < MANY_FILES ? 3 : 90)}`;
 }
 
-/** Of one version at the place of a file; now and then what other files have too, or with something put in front or in between. */
+/** Generates the content of a file. Some files duplicate another file, or have extra bytes prepended or inserted. */
 function bytesOfFile(number: number, version: string, file: number, bytesMax: number): Uint8Array {
   const kind = below(keyed("kind", String(number), String(file)), 8);
   if (kind === 2 && bytesMax >= 2 * BLOCK_BYTES) return withInsertion(number, file, bytesMax);
@@ -157,7 +164,10 @@ function bytesOfFile(number: number, version: string, file: number, bytesMax: nu
   return longer;
 }
 
-/** Another number has other bytes at another place of the same file: all blocks behind it have moved. */
+/**
+ * Inserts random bytes into a fixed file at an offset that depends on the content number, which shifts all later
+ * blocks.
+ */
 function withInsertion(number: number, file: number, bytesMax: number): Uint8Array {
   const bytes = someBytes(keyed("long", String(file)), bytesMax);
   const stream = keyed("insertion", String(number), String(file));
@@ -170,13 +180,13 @@ function withInsertion(number: number, file: number, bytesMax: number): Uint8Arr
   return longer;
 }
 
-/** Whether all its names are UTF-8. */
+/** Returns true if every name in the tree is valid UTF-8. */
 export function hasTextNames(content: Content): boolean {
   for (const name of content.keys()) if (textOfByteString(name as ByteString) === null) return false;
   return true;
 }
 
-/** Whether two of its names differ in case alone. */
+/** Returns true if two names in the tree differ only in case. */
 export function hasAlikeNames(content: Content): boolean {
   return new Set([...content.keys()].map((name) => name.toLowerCase())).size < content.size;
 }
@@ -187,7 +197,7 @@ export function contentBytes(content: Content): number {
   return bytes;
 }
 
-/** Pieces of at most 32 KiB, of which each is sent for itself. */
+/** Returns the number of blocks (transfer units of up to 32 KiB) in the tree. */
 export function contentBlocks(content: Content): number {
   let blocks = 0;
   for (const entry of content.values())
@@ -195,14 +205,14 @@ export function contentBlocks(content: Content): number {
   return blocks;
 }
 
-/** Writes a tree where its owner has it, durably. */
+/** Durably writes a generated tree to a root directory of the disk. */
 export function plantTree(disk: SimDisk, root: RootName, content: Content): void {
   runProgram(disk, plant(root, content));
   const closed = content.get(CLOSED);
   if (closed?.kind === "file") runProgram(disk, close(root, closed.executable));
 }
 
-/** Other users of the client's machine may not read this one, of which its program tells. */
+/** Path of a file that is made unreadable to other users, so that the client warns about its permissions. */
 const CLOSED = byteStringOfText(fileNameOf(5));
 
 function* close(root: RootName, executable: boolean): StorageProgram<void> {
@@ -213,7 +223,7 @@ function* close(root: RootName, executable: boolean): StorageProgram<void> {
   );
 }
 
-/** What uploads of many other directories have left beside the digests of this one. */
+/** Fills the client's cache directory with scan caches, as if many other directories had been uploaded. */
 export function plantShelves(disk: SimDisk, folder: RootName): void {
   runProgram(disk, shelves(folder));
 }
@@ -225,7 +235,7 @@ function* shelves(folder: RootName): StorageProgram<void> {
       calls.write(file, 0, Uint8Array.of(nth)),
     );
 }
-const SHELVES = 40; // more than are kept
+const SHELVES = 40; // more than the client retains
 
 function* plant(root: RootName, content: Content): StorageProgram<void> {
   const top = yield* calls.root(root);
@@ -237,7 +247,7 @@ function* plant(root: RootName, content: Content): StorageProgram<void> {
   yield* calls.syncFileSystem(top);
 }
 
-/** The owner changes the tree where it is: what is the same in both stays untouched. */
+/** Updates a tree in place from `before` to `content`, without touching entries that are unchanged. */
 export function changeTree(disk: SimDisk, root: RootName, before: Content, content: Content): void {
   const rest = new Map(content);
   for (const [path, entry] of before) {
@@ -251,7 +261,7 @@ export function changeTree(disk: SimDisk, root: RootName, before: Content, conte
   runProgram(disk, plant(root, rest));
 }
 
-/** The entries of a tree that another one lacks, or has in another way. */
+/** Returns the entries of `content` that are missing or different in `before`. */
 export function newIn(content: Content, before: Content): Content {
   return new Map([...content].filter(([path, entry]) => !isSame(entry, before.get(path))));
 }
@@ -280,6 +290,7 @@ function* rewrite(
   );
 }
 
+/** Creates one file, directory or symbolic link of a generated tree in `dir`. */
 export function* plantEntry(dir: Handle, name: FileName, entry: ContentEntry): StorageProgram<void> {
   switch (entry.kind) {
     case "directory":
@@ -301,7 +312,10 @@ function* fill(
   if (executable) yield* calls.setMode(file, 0o755);
 }
 
-/** Empty, exact blocks, one byte around a block, and anything. */
+/**
+ * Returns a random file size, biased towards edge cases: empty, a whole number of blocks, or a block plus or minus one
+ * byte.
+ */
 function sizeOf(stream: Prng, bytesMax: number): number {
   const edges = [0, 1, BLOCK_BYTES - 1, BLOCK_BYTES, BLOCK_BYTES + 1, 2 * BLOCK_BYTES];
   const edge = edges[below(stream, edges.length)] ?? 0;

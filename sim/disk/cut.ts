@@ -1,10 +1,12 @@
 /**
- * What a power cut leaves of a disk.
+ * Computes the state of a simulated disk after a power cut.
  *
- * Data: every 4 KiB page of a file shows some moment of its log of unsynced writes, torn at 512 bytes into two moments;
- * the size shows a moment of its own, and what it uncovers is zeros.
- * Names: one log for the whole disk, each operation atomic. `weak` keeps what was synced and any subset of the rest;
- * `ordered` keeps a prefix that reaches at least to the last operation synced. A directory is never lost or doubled.
+ * File data: each 4 KiB page reverts to some point in the file's log of unsynced writes, and may be torn between two
+ * such points at a 512-byte boundary. The file size is chosen independently, and any gap reads as zeros.
+ *
+ * Directory entries: the disk has one log of atomic operations. The `weak` model keeps the synced operations and any
+ * subset of the others. The `ordered` model keeps a prefix that includes the last synced operation. Neither corrupts
+ * the hierarchy: a directory always has at most one name.
  */
 import { assert } from "../../kernel/assert.ts";
 import type { FileName, RootName } from "../../kernel/storage/call.ts";
@@ -19,23 +21,23 @@ import {
 } from "./node.ts";
 
 export type CrashModel = "weak" | "ordered";
-/** A change of names, all of it or nothing; later ones have greater numbers. */
+/** An atomic change to directory entries. `number` increases with each operation. */
 export type Operation = { readonly number: number; readonly edits: readonly Edit[]; synced: boolean };
-/** Roots and what was below them. */
+/** The contents of a disk: the directory tree of each root. */
 export type DiskImage = ReadonlyMap<RootName, DirectoryNode>;
 
 export type Cut = {
   readonly roots: DiskImage;
-  /** Every change of names since the entries that directories have as their base. */
+  /** All directory operations that have not yet been applied to the `base` entries of their directories. */
   readonly operations: readonly Operation[];
   readonly how: CrashModel;
-  /** Decides what is kept. */
+  /** The random source that decides which unsynced changes survive. */
   readonly below: Below;
-  /** What is left of one file. */
+  /** Returns the state of one file after the power cut. */
   readonly settle: (node: FileNode, below: Below) => FileNode;
 };
 
-/** A disk of its own: nothing of the one that was cut is changed. */
+/** Returns the contents of the disk after the power cut, as a copy. The original disk is not modified. */
 export function leftByCut({ roots, operations, how, below, settle }: Cut): DiskImage {
   const changed = new Map<DirectoryNode, Map<FileName, Node>>();
   for (const { edits } of how === "weak" ? anySubset(operations, below) : prefix(operations, below))
@@ -44,7 +46,7 @@ export function leftByCut({ roots, operations, how, below, settle }: Cut): DiskI
   const out = new Map<RootName, DirectoryNode>();
   const walk: { readonly from: DirectoryNode; readonly to: DirectoryNode }[] = [];
   const enter = (from: DirectoryNode, parent: DirectoryNode | null): DirectoryNode => {
-    assert(!made.has(from), "a directory has one place");
+    assert(!made.has(from), "a directory has exactly one parent");
     const to: DirectoryNode = { ...from, entries: new Map(), base: new Map(), parent, removed: false };
     made.set(from, to);
     walk.push({ from, to });
@@ -88,7 +90,7 @@ function anySubset(operations: readonly Operation[], below: Below): readonly Ope
       const aboutDirectory = directoriesOf(edit).length > 0 || now?.kind === "directory";
       return !aboutDirectory || now === edit.from;
     });
-    assert(possible || !each.synced, "what was synced can be done again");
+    assert(possible || !each.synced, "a synced operation can always be replayed");
     if (!lucky || !possible) return false;
     for (const edit of each.edits) apply(entriesIn(changed, edit.dir), edit);
     return true;

@@ -1,9 +1,12 @@
 /**
- * A disk in memory that loses what was not synced, behind the same port as real descriptors.
+ * An in-memory disk that implements the file-system port and loses unsynced data in a crash.
  *
- * A file has durable bytes and a log of unsynced writes; changes of names have one log for the whole disk. What of both a
- * power cut leaves is in `disk-cut.ts`. A sync of a file does not promise its name. Write-back that fails cleans the pages,
- * so that a later sync promises nothing of them, and each error is told as Linux does it (`disk-errors.ts`).
+ * Each file has durable content and a log of unsynced writes. Directory operations share one log for the whole disk.
+ * `disk/cut.ts` decides which parts of these logs survive a power cut. Syncing a file does not make its directory entry
+ * durable.
+ *
+ * As in Linux, a failed write-back marks the pages clean, so a later sync succeeds without storing them.
+ * `disk/errors.ts` models which handles see the error.
  */
 import type { FileName, FileSystem, Handle, RootName } from "../../kernel/storage/call.ts";
 import { createCrypto, type Crypto } from "../digest/crypto.ts";
@@ -34,64 +37,78 @@ export type { CrashModel, DiskImage } from "./cut.ts";
 export type { Below, TreeEntry } from "./node.ts";
 
 export type SimDisk = FileSystem & {
-  /** The root by which an open handle was reached. */
+  /** Returns the root directory through which a handle was opened. */
   rootOf(handle: Handle): RootName | null;
-  /** The number that an open file has as long as it lives. */
+  /** Returns the inode number of an open file. */
   inodeOf(handle: Handle): number | null;
-  /** How many names a file has that is open; 0 for what is none. */
+  /** Returns the hard link count of an open file, or 0 if the handle is not a regular file. */
   linksOf(handle: Handle): number;
-  /** Whether the last write has left the bytes of its file as they were. */
+  /** Returns true if the last write stored the same bytes that the file already had. */
   hasRewritten(): boolean;
-  /** Everything below a root by path (`a/b`), as a reader sees it just now. */
+  /** Returns all currently visible entries below a root directory, keyed by path (`a/b`). */
   tree(root: RootName): ReadonlyMap<string, TreeEntry>;
-  /** What has a name in an open directory; null when nothing has. */
+  /** Returns the entry with this name in an open directory, or null if there is none. */
   entryAt(dir: Handle, name: FileName): TreeEntry | null;
-  /** Everything below a root, and what of it a power cut could not change. */
+  /** Lists all entries below a root directory, and whether each would survive a power cut. */
   layers(root: RootName): readonly Layer[];
   roots(): readonly RootName[];
-  /** What is at a path below a root; the same object as long as it is the same. Null when nothing is there. */
+  /**
+   * Returns the subtree at a path, or null if the path is missing. The same object is returned until the subtree
+   * changes.
+   */
   subtree(root: RootName, path: string): Subtree | null;
-  /** The names in a directory below a root, or in the root itself (`""`), in byte order; none where none is. */
+  /** Lists a directory (`""` for the root) in byte order. Returns an empty list if the path is not a directory. */
   names(root: RootName, path: string): readonly FileName[];
-  /** Creates a root that the operator made, durably. Names and links stay within one device. */
+  /** Durably creates a root directory, as the operator would. Renames and hard links cannot cross devices. */
   makeRoot(root: RootName, device?: number): void;
-  /** Cuts the power: what is visible becomes what a cut leaves, all handles end. The disk's own model, unless named. */
+  /**
+   * Cuts the power, which loses some unsynced changes and closes all handles. `how` overrides the disk's crash model.
+   */
   crash(below: Below, how?: CrashModel): void;
-  /** What a cut would leave, while all goes on. `settle`: of a file whose bytes are not all durable. */
+  /**
+   * Returns the image that a power cut would leave, without modifying the disk. `settle` decides the fate of each
+   * file's unsynced data.
+   */
   leftBy(below: Below, how: CrashModel, settle: (node: FileNode, below: Below) => FileNode): DiskImage;
-  /** How many changes of names and of files a cut could take. */
+  /** Returns the number of unsynced directory operations plus the number of files with unsynced changes. */
   unsynced(): number;
-  /** Ends all handles and locks, losing nothing: a process that was killed. */
+  /** Simulates a killed process: closes all handles and releases all locks, but loses no data. */
   kill(): void;
   setFaultHook(hook: FaultHook | null): void;
-  /** What the file system of a root makes of names from now on; without it each is a name of its own. */
+  /** Sets how file names are compared below a root directory. By default, names are compared byte by byte. */
   setNames(root: RootName, rule: NameRule): void;
   /**
-   * The disk fails for a moment: of what is not synced yet readers see all, and it never gets there. `isTold`: another
-   * program syncs the disk after that, so that Linux has told the error when we ask.
+   * Simulates a transient write-back failure: unsynced data stays readable, but never reaches the disk. If `isTold` is
+   * true, another process then syncs the disk and consumes the error.
    */
   loseWrites(isTold: boolean): void;
-  /** The system drops from memory what it need not write, with the errors of files: readers see what the disk has. */
+  /**
+   * Evicts clean pages and per-file errors from the page cache, so that readers see the data that is really on the
+   * disk.
+   */
   dropMemory(): void;
-  /** All that is visible, as a backup has it. */
+  /** Returns a copy of all visible data, like a backup. */
   snapshot(): DiskImage;
-  /** The disk becomes this copy, or empty: another one was put in. All handles end. */
+  /** Replaces the disk's contents with `image`, or empties the disk if it is null. Closes all handles. */
   restore(image: DiskImage | null): void;
-  /** The same disk as that of another computer: what changes from now on is later than all that is there. */
+  /** Like `restore`, but also advances the disk's clock past every timestamp in the image. */
   continue(image: DiskImage): void;
-  /** Flips one bit of the `nth` file below a root, of those under `only`, on the disk and for readers; null if none. */
+  /**
+   * Flips one bit, on disk and in the page cache, in the `nth` file whose path starts with `only`. Returns the path, or
+   * null if no file matches.
+   */
   damage(root: RootName, nth: number, below: Below, how: "rot" | "edit", only?: string): string | null;
-  /** Another program deletes what is at a path below a root, durably. False when nothing is there. */
+  /** Durably deletes a path, as another process would. Returns false if the path does not exist. */
   deleteTree(root: RootName, path: string): boolean;
-  /** Mounts a new volume at a path below a root (`mounts.ts`). False if no file or directory is there. */
+  /** Mounts a new volume at a path (see `mounts.ts`). Returns false if there is no file or directory at the path. */
   mount(root: RootName, path: string, options: MountOptions): boolean;
-  /** False if nothing was mounted. */
+  /** Unmounts all volumes. Returns false if none was mounted. */
   unmountAll(): boolean;
-  /** The mount points below a root, as paths like `/a/b`. */
+  /** Returns the mount points below a root directory, as paths like `/a/b`. */
   mountPoints(root: RootName): readonly string[];
-  /** The first call that has tried to modify a mounted volume, in words; null if none has. */
+  /** Describes the first call that tried to modify a mounted volume, or returns null. */
   volumeWrite(): string | null;
-  /** Calls performed so far. */
+  /** Returns the number of file-system calls performed so far. */
   callCount(): number;
   openHandles(): number;
 };
@@ -120,7 +137,7 @@ export function createSimDisk(model: CrashModel, crypto: Crypto = createCrypto()
       roots.set(root, from === undefined ? log.newDirectory(dir.device, null) : copyTree(from));
       for (const { node } of from === undefined ? [] : descendants(from)) nodes.push(node);
     }
-    // Files of another disk keep their numbers here, and no new one gets any of those.
+    // Restored files keep their inode numbers, so allocate new numbers above the highest of them.
     log.clear(nodes.reduce((highest, { id }) => Math.max(highest, id), 0));
     return nodes;
   }

@@ -1,11 +1,13 @@
 /**
- * Errors of write-back as Linux keeps them (lib/errseq.c): one mark for each file, and one for each file system. A
- * descriptor remembers the mark of its opening and is told once of a later one. Of an error from before its opening it is
- * told only as long as no other descriptor was.
+ * Models how Linux reports write-back errors (lib/errseq.c).
+ *
+ * Each file and each file system has an error counter. A descriptor samples the counter when it is opened, and reports
+ * each later error once. It reports an error from before it was opened only if no other descriptor has reported that
+ * error yet.
  */
 export type WriteErrors = {
   readonly count: number;
-  /** Some descriptor was told of the last one. */
+  /** True if some descriptor has already reported the latest error. */
   readonly isTold: boolean;
 };
 
@@ -19,7 +21,10 @@ export function told({ count }: WriteErrors): WriteErrors {
   return { count, isTold: true };
 }
 
-/** What a descriptor remembers when it is opened: with another count it is told. */
+/**
+ * Returns the count that a newly opened descriptor stores. The descriptor reports an error whenever the current count
+ * differs.
+ */
 export function atOpening({ count, isTold }: WriteErrors): number {
   return isTold ? count : 0;
 }

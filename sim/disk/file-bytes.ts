@@ -1,17 +1,19 @@
 /**
- * The content of a simulated file: pieces that are never changed, so that a copy of a file costs nothing, and a
- * thousand disks share what is the same on them. All pieces but the last are of one length.
+ * The content of a simulated file, stored as immutable chunks.
+ *
+ * Copying a file is therefore free, and a thousand disks can share identical data. All chunks except the last have the
+ * same length.
  */
 import { equalWords } from "../digest/pieces.ts";
 
-export const PIECE_BYTES = 32_768; // a block of an image
+export const PIECE_BYTES = 32_768; // the block size of an image
 
 export type FileBytes = { readonly size: number; readonly pieces: readonly Uint8Array[] };
 
 const ZEROS = new Uint8Array(PIECE_BYTES);
 export const NO_BYTES: FileBytes = { size: 0, pieces: [] };
 
-/** Zeros come in when it gets longer. */
+/** Returns the content truncated, or extended with zeros, to `size` bytes. */
 export function resized(bytes: FileBytes, size: number): FileBytes {
   if (size === bytes.size) return bytes;
   const pieces = bytes.pieces.slice(0, Math.ceil(size / PIECE_BYTES));
@@ -28,7 +30,7 @@ export function resized(bytes: FileBytes, size: number): FileBytes {
   return { size, pieces };
 }
 
-/** Whether a whole piece was never written. */
+/** Returns true if the file is sparse: at least one whole chunk was never written. */
 export function hasHoles({ pieces }: FileBytes): boolean {
   return pieces.some(isHole);
 }
@@ -37,9 +39,10 @@ function isHole({ buffer }: Uint8Array): boolean {
   return buffer === ZEROS.buffer;
 }
 
-/** `data` belongs to the content from now on. */
+/** Returns the content with `given` written at `offset`. The caller must not modify the array afterwards. */
 export function written(bytes: FileBytes, offset: number, given: Uint8Array): FileBytes {
-  const data = isHole(given) ? given.slice() : given; // what was read from a hole
+  // Copy zeros that were read from a hole, or they would count as a hole again.
+  const data = isHole(given) ? given.slice() : given;
   const end = offset + data.length;
   const before = bytes.size < offset ? resized(bytes, offset) : bytes;
   const size = Math.max(before.size, end);
@@ -60,7 +63,9 @@ export function written(bytes: FileBytes, offset: number, given: Uint8Array): Fi
   return { size, pieces };
 }
 
-/** Not to be changed: it may be a piece. Shorter at the end of the file. */
+/**
+ * Returns a byte range, cut short at the end of the file. The result may alias a chunk, so callers must not modify it.
+ */
 export function sliceOf({ size, pieces }: FileBytes, from: number, to: number): Uint8Array {
   const end = Math.min(to, size);
   if (from >= end) return new Uint8Array(0);
@@ -74,17 +79,17 @@ export function sliceOf({ size, pieces }: FileBytes, from: number, to: number): 
   return joined(pieces.slice(first, last), last * PIECE_BYTES - start).subarray(from - start, end - start);
 }
 
-/** All of it; not to be changed. */
+/** Returns the whole content as one array, which callers must not modify. */
 export function wholeOf(bytes: FileBytes): Uint8Array {
   return sliceOf(bytes, 0, bytes.size);
 }
 
-/** `whole` belongs to the content from now on. */
+/** Wraps an array as file content. The caller must not modify the array afterwards. */
 export function fileBytesOf(whole: Uint8Array): FileBytes {
   return written(NO_BYTES, 0, whole);
 }
 
-/** The bit with this number is another one; unchanged where there is none. */
+/** Returns the content with one bit flipped, or unchanged if `bit` is beyond the end of the file. */
 export function withBitFlipped(bytes: FileBytes, bit: number): FileBytes {
   const at = bit >> 3;
   if (at >= bytes.size) return bytes;

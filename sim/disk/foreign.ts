@@ -1,6 +1,8 @@
 /**
- * Directories that others have put where an image may come. Each has one file, whose name no other server or path has. And files that
- * others have left in replaced trees.
+ * Simulates other programs that write into a server's image directories.
+ *
+ * A foreign directory occupies the path of a future image, and contains one marker file whose name is unique to the
+ * server and path. A stray file is left inside a replaced tree.
  */
 import type { FileName, RootName, StorageProgram } from "../../kernel/storage/call.ts";
 import * as calls from "../../kernel/storage/calls.ts";
@@ -11,12 +13,12 @@ import type { Subtree } from "./trees.ts";
 
 const BYTES = bytesOf(byteStringOfText("put by hand"));
 
-/** The one file in a directory that was put at a path, first on the disk of this server. */
+/** Returns the name of the marker file of the foreign directory that was originally created at `path` on `host`. */
 export function fileOfForeign(host: string, path: string): FileName {
   return byteStringOfText(`of-${host}${path.replaceAll("/", "-")}`) as FileName;
 }
 
-/** Makes it, durably. `inside` is the path below the root. */
+/** Durably creates a foreign directory. `inside` is its path relative to the root. */
 export function putForeign(disk: SimDisk, root: RootName, inside: string, host: string, path: string): void {
   runProgram(disk, put(root, inside.split("/") as FileName[], fileOfForeign(host, path)));
 }
@@ -26,19 +28,22 @@ function* put(root: RootName, names: readonly FileName[], file: FileName): Stora
   yield* calls.usingMadePath(top, names, (dir) =>
     calls.using(calls.createFile(dir, file), (handle) => calls.write(handle, 0, BYTES)),
   );
-  // The first sync may be told of what the disk has lost of others, as `sync -f` is.
+  // Sync twice, because the first sync may report an earlier write-back error of another process, as `sync -f` does.
   yield* calls.orElse(undefined, calls.syncFileSystem(top));
   yield* calls.syncFileSystem(top);
 }
 
 export const LITTER = "left by a program" as FileName;
 
-/** Into the `nth` folder of the hidden trees that are neither stages nor kept versions. False when there is none. */
+/**
+ * Creates a stray file in the `nth` directory of the hidden trees, excluding stages and retained versions. Returns
+ * false if there is no such directory.
+ */
 export function putLitter(disk: SimDisk, root: RootName, db: RootName, nth: number): boolean {
   const records = [...disk.tree(db)]
     .filter(([name]) => name.startsWith("history/") || name.endsWith(".new.state"))
     .map(([, entry]) => (entry.kind === "file" ? byteString(entry.bytes) : ""));
-  // A write to a mounted volume would be blamed on the server.
+  // Avoid mounted volumes, because the checkers would blame the server for the write.
   const mounts = disk.mountPoints(root);
   const isOnVolume = (path: string): boolean => mounts.some((mount) => `/${path}/`.startsWith(`${mount}/`));
   const folders = [...disk.tree(root)].filter(([path, { kind }]) => {
@@ -55,18 +60,18 @@ export function putLitter(disk: SimDisk, root: RootName, db: RootName, nth: numb
   return runProgram(disk, calls.orElse(null, made)) !== null;
 }
 
-/** Whether that is what stands at a path. */
+/** Returns true if the subtree is the foreign directory that was created at `path` on `host`. */
 export function isForeign({ entries }: Subtree, host: string, path: string): boolean {
   return entries.size === 1 && entries.has(fileOfForeign(host, path));
 }
 
-/** Whether it is anywhere on the disk, under whatever name. */
+/** Returns true if the foreign directory still exists anywhere below the root, even under another name. */
 export function hasForeign(disk: SimDisk, root: RootName, host: string, path: string): boolean {
   const own = `/${fileOfForeign(host, path)}`;
   return [...disk.tree(root).keys()].some((name) => name.endsWith(own));
 }
 
-/** Whether a directory of a disk is one that others have made, whatever its name is now. */
+/** Returns true if `directory` contains the marker file of any foreign directory. */
 export function holdsForeign(names: Iterable<string>, directory: string): boolean {
   return [...names].some((name) => name.startsWith(`${directory}/of-`));
 }

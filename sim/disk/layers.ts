@@ -1,24 +1,26 @@
 /**
- * What of a disk would survive: every name that is visible, or that a power cut could bring back, and whether its name
- * and its bytes have reached the disk.
+ * Reports how each entry of a simulated disk would be affected by a power cut. The report covers every name that is
+ * visible, or that a power cut could restore.
  */
 import type { FileName } from "../../kernel/storage/call.ts";
 import { apply, type DirectoryNode, type Edit, type Node } from "./node.ts";
 import { equalFileBytes } from "./file-bytes.ts";
 
 /**
- * - `durable`: a power cut changes nothing of it.
- * - `bytes_volatile`: the name stays, and some of the bytes may be older, torn or zeros.
- * - `name_volatile`: the name may be gone, or another file's.
- * - `removed_volatile`: it is not visible, and a power cut may bring it back.
+ * How a power cut could affect an entry:
+ *
+ * - `durable`: not at all.
+ * - `bytes_volatile`: the name survives, but some data may be stale, torn or zeroed.
+ * - `name_volatile`: the name may disappear, or refer to a different file.
+ * - `removed_volatile`: the entry was deleted, but may reappear.
  */
 export type Durability = "durable" | "bytes_volatile" | "name_volatile" | "removed_volatile";
 
 export type Layer = {
-  /** `a/b`, below the root. */
+  /** Path relative to the root directory, such as `a/b`. */
   readonly path: string;
   readonly kind: Node["kind"];
-  /** Of a file its visible bytes, else 0. */
+  /** The visible size of a file, or 0 for other kinds of entry. */
   readonly bytes: number;
   readonly durability: Durability;
 };
@@ -26,10 +28,13 @@ export type Layer = {
 type Entries = ReadonlyMap<FileName, Node>;
 type Operation = { readonly edits: readonly Edit[]; readonly synced: boolean };
 
-/** Sorted by path. `operations` is the log of changes of names that are not all in `base` yet. */
+/**
+ * Returns the durability of every entry, sorted by path. `operations` is the log of directory changes not yet applied
+ * to `base`.
+ */
 export function layersOf(root: DirectoryNode, operations: readonly Operation[]): readonly Layer[] {
   const durable = new Map<DirectoryNode, Map<FileName, Node>>();
-  /** Names of which some change has not reached the disk, each with what was there last. */
+  /** For each directory, the names that have unsynced changes, and the last inode that each name referred to. */
   const pending = new Map<DirectoryNode, Map<FileName, Node>>();
   for (const { edits, synced } of operations) {
     for (const edit of edits) {
@@ -50,7 +55,7 @@ export function layersOf(root: DirectoryNode, operations: readonly Operation[]):
   walk(root, root, "");
   return out.toSorted((a, b) => (a.path < b.path ? -1 : 1));
 
-  /** The directory that is visible at a place and the one that is durable there, each as far as there is one. */
+  /** Compares the visible and the durable directory at one path, recursively. Either may be null. */
   function walk(visible: DirectoryNode | null, kept: DirectoryNode | null, prefix: string): void {
     const now: Entries = visible?.entries ?? new Map();
     const then: Entries = kept === null ? new Map() : durableOf(kept);
@@ -72,7 +77,7 @@ export function layersOf(root: DirectoryNode, operations: readonly Operation[]):
   }
 }
 
-/** `moving`: some change of the name has not reached the disk, and any subset of these may. */
+/** Classifies one entry. `moving` is true if the name has unsynced changes, any subset of which may survive a crash. */
 function durabilityOf(node: Node | undefined, old: Node | undefined, moving: boolean): Durability {
   if (node === undefined) return "removed_volatile";
   if (node !== old || moving) return "name_volatile";

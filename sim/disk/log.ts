@@ -1,6 +1,8 @@
 /**
- * Changes of a simulated disk before they are durable: names in one log for the whole disk, bytes in a log of each file.
- * A sync moves the part of a log that it speaks of below the waterline.
+ * Tracks the changes to a simulated disk that are not yet durable.
+ *
+ * Directory operations share one log for the whole disk, and each file has its own log of writes. A sync makes only the
+ * relevant part of a log durable.
  */
 import type { ByteString } from "../../kernel/text.ts";
 import { NO_ERRORS, told, type WriteErrors, withError } from "./errors.ts";
@@ -24,30 +26,33 @@ export type DiskLog = {
   readonly newLink: (device: number, target: ByteString) => LinkNode;
   readonly newDirectory: (device: number, parent: DirectoryNode | null) => DirectoryNode;
   readonly touch: (node: Node, data: boolean) => void;
-  /** The time of the last change. */
+  /** Returns the logical time of the last change to the disk. */
   readonly now: () => number;
   readonly operate: (edits: readonly Edit[]) => void;
   readonly syncNames: (dir: DirectoryNode) => void;
   readonly syncAllNames: (device: number) => void;
-  /** Write-back of what is not synced fails: readers still see the bytes, and the disk never will. */
+  /** Fails the write-back of a file's unsynced data. Readers still see the data, but it never reaches the disk. */
   readonly lose: (node: Node) => void;
   readonly errorsOf: (device: number) => WriteErrors;
-  /** A descriptor is told of the errors of a file system. */
+  /** Records that a descriptor has reported the latest write-back error of a file system. */
   readonly tell: (device: number) => void;
-  /** Nothing is pending any more: the disk is another one, whose nodes have numbers up to this one, and times up to `latest`. */
+  /**
+   * Discards the log after the disk's contents were replaced. `highest` and `latest` are the largest inode number and
+   * timestamp in use.
+   */
   readonly clear: (highest: number, latest?: number) => void;
 };
 
 export function createDiskLog(): DiskLog {
   let operations: Operation[] = [];
-  /** By the directories whose names they change, or which they move: a log may be long. */
+  /** Index of the operations by each directory that they modify or move. It avoids scanning a long log. */
   let touching = new WeakMap<Node, Operation[]>();
   let numbered = 0;
   const errors = new Map<number, WriteErrors>();
   let nodes = 0;
   let ticks = 0;
 
-  // Each kind in one piece: what is put together from parts is slow to read ever after.
+  // Build each kind of inode as one object literal, because objects that are assembled from parts are slower to access.
   function newFile(device: number): FileNode {
     ticks += 1;
     return {
@@ -100,7 +105,7 @@ export function createDiskLog(): DiskLog {
     if (data) node.modified = ticks;
   }
 
-  /** Changes names now, and in the log. */
+  /** Applies the edits to the visible directories, and logs them as one atomic operation. */
   function operate(edits: readonly Edit[]): void {
     for (const { from } of edits) if (from !== null) leave(from);
     for (const { dir, name, to } of edits) {
@@ -136,17 +141,23 @@ export function createDiskLog(): DiskLog {
       }
     }
   }
-  /** Operations not synced yet that change names in a directory, or its own. */
+  /** Returns the unsynced operations that modify or move a directory. */
   function pendingAt(node: Node): readonly Operation[] {
     const pending = (touching.get(node) ?? []).filter(({ synced }) => !synced);
     touching.set(node, pending);
     return pending;
   }
 
-  /** Operations that touch the directory, and those of other directories that its sub-directories came through. */
+  /**
+   * Syncs a directory's operations, and the earlier operations that they depend on, such as the creation of a
+   * subdirectory that was moved in.
+   */
   function syncNames(dir: DirectoryNode): void {
     const needed: Operation[] = [];
-    /** What one that is synced needs was synced with it. */
+    /**
+     * Marks the matching operations as synced. Operations that were synced earlier are skipped, because their
+     * dependencies were synced with them.
+     */
     const sync = (node: Node, isNeeded: (edit: Edit, of: Operation) => boolean): void => {
       for (const each of pendingAt(node)) {
         if (!each.edits.some((edit) => isNeeded(edit, each))) continue;
@@ -167,7 +178,7 @@ export function createDiskLog(): DiskLog {
     }
     settle();
   }
-  /** The beginning of the log that is all synced becomes the base. */
+  /** Applies the fully synced prefix of the log to the `base` entries, and removes it from the log. */
   function settle(): void {
     const unsynced = operations.findIndex((each) => !each.synced);
     const settled = operations.splice(0, unsynced === -1 ? operations.length : unsynced);

@@ -1,4 +1,7 @@
-/** A call for many small files is the calls for each of them, one after the other: here what is slow is nothing. */
+/**
+ * Implements the batch calls for many small files as a sequence of single-file calls. Batching saves nothing on a
+ * simulated disk.
+ */
 import { unreachable } from "../../kernel/assert.ts";
 import {
   type FileName,
@@ -30,7 +33,11 @@ import { byteString, equalBytes } from "../../kernel/text.ts";
 const EXECUTABLE_BIT = 0o100;
 const DIGEST_BYTES = 32;
 
-/** @param now  the number of changes on the disk so far, which serves as its clock */
+/**
+ * Performs a batch call.
+ *
+ * @param now the disk's logical clock, which counts changes
+ */
 export function performMany(call: ManyCall, perform: (call: FsCall) => FsValue, now: number): FsValue {
   return runProgram({ perform }, eachOf(call, now));
 }
@@ -89,7 +96,9 @@ function* compareStamps(dir: Handle, { starts, bytes, stamps, plain }: Stamped):
   return same;
 }
 
-/** This disk counts changes, so that none is missed. */
+/**
+ * Builds the stat fingerprint of a file. The simulated clock ticks on every change, so a fingerprint never misses one.
+ */
 function stampOf({ identity, changed, size }: FileStat): readonly number[] {
   const [mtime, ctime] = changed.split(":");
   const words = [...identity.split(":"), 0, size, 0, mtime, 0, ctime].map(Number);
@@ -102,7 +111,7 @@ type Wanted = {
   readonly stamp: Uint32Array | undefined;
 };
 
-/** Nothing can change it meanwhile. */
+/** Hashes the blocks of one file. Calls are atomic here, so the file cannot change while it is being read. */
 function* digestOne(file: Handle, wanted: Wanted, blockBytes: number): StorageProgram<Uint8Array> {
   const found = yield* stat(file);
   const { kind, size, mode } = found;

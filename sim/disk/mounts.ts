@@ -1,9 +1,9 @@
 /**
  * Mount points of a simulated disk.
  *
- * A mount covers one name in one directory, as in Linux: it moves when an ancestor is renamed, and the name itself can be neither
- * removed nor renamed. Mounts survive the end of a process, but not a power cut. The covered entry stays in its directory, so the
- * oracle's view of a disk is what the server itself has stored.
+ * As in Linux, a mount covers one name in one directory. It moves when an ancestor is renamed, and the name itself can
+ * be neither removed nor renamed. Mounts survive a process exit, but not a power cut. The covered entry stays in its
+ * directory, so the oracle sees only the data that the server itself stored.
  */
 import type { FileName, FsCall, Handle } from "../../kernel/storage/call.ts";
 import { type ByteString, bytesOf } from "../../kernel/text.ts";
@@ -12,7 +12,7 @@ import type { DiskLog } from "./log.ts";
 import type { DirectoryNode, FileNode, Node } from "./node.ts";
 
 export type MountOptions = {
-  /** A bind mount has the device number of the file system that it is mounted in. */
+  /** True for a bind mount, which has the same device number as the surrounding file system. */
   readonly isBind: boolean;
   readonly isReadOnly: boolean;
 };
@@ -20,18 +20,18 @@ export type MountOptions = {
 export type Mount = MountOptions & {
   readonly dir: DirectoryNode;
   readonly name: FileName;
-  /** The root of the volume: a file if the covered entry is one. */
+  /** The root of the mounted volume. It is a file if the mount point is a file. */
   readonly volume: Node;
 };
 
 export type MountTable = {
-  /** Mounts a new volume. False if the name is missing, a symbolic link, or a mount point already. */
+  /** Mounts a new volume. Returns false if the name is missing, is a symbolic link, or is already a mount point. */
   add(dir: DirectoryNode, name: FileName, options: MountOptions): boolean;
-  /** Unmounts everything. False if nothing was mounted. */
+  /** Unmounts all volumes. Returns false if none was mounted. */
   clear(): boolean;
   isEmpty(): boolean;
   at(dir: DirectoryNode, name: FileName): Mount | null;
-  /** As the call `list_mounts`. */
+  /** Returns the sorted paths of the outermost mount points below `top`, like the `list_mounts` call. */
   below(top: DirectoryNode): readonly ByteString[];
 };
 
@@ -49,7 +49,7 @@ export function createMountTable(log: DiskLog): MountTable {
     return { ...log.newFile(device), bytes, durable: bytes, links: 1 };
   }
 
-  /** `upload`, `uploads/upload`, and a file with each name of the covered directory. */
+  /** Creates a volume that contains `upload`, `uploads/upload`, and a file for each name in the covered directory. */
   function newDirectory(device: number, covered: DirectoryNode): DirectoryNode {
     const top = log.newDirectory(device, null);
     const inner = log.newDirectory(device, top);
@@ -83,14 +83,14 @@ export function createMountTable(log: DiskLog): MountTable {
   };
 }
 
-/** Prefixes `rest` with the path from `top` to `dir`. Null if `dir` is not below `top`. */
+/** Prefixes `rest` with the path from `top` to `dir`. Returns null if `dir` is not below `top`. */
 function pathFrom(top: DirectoryNode, dir: DirectoryNode, rest: string): string | null {
   if (dir === top) return rest;
   const [name] = [...(dir.parent?.entries ?? [])].find(([, node]) => node === dir) ?? [];
   return dir.parent === null || name === undefined ? null : pathFrom(top, dir.parent, `/${name}${rest}`);
 }
 
-/** The open file or directory that a call modifies; null if it only reads. */
+/** Returns the handle of the file or directory that a call modifies, or null if the call only reads. */
 export function modifiedBy(call: FsCall): Handle | null {
   switch (call.call) {
     case "write":

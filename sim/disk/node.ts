@@ -1,4 +1,7 @@
-/** What a simulated disk is made of, and what a power cut leaves of one file. */
+/**
+ * The inodes of a simulated disk (files, directories and symbolic links), and the effect of a power cut on the data of
+ * one file.
+ */
 import { assert } from "../../kernel/assert.ts";
 import type { FileName, FileStat } from "../../kernel/storage/call.ts";
 import type { ByteString } from "../../kernel/text.ts";
@@ -7,9 +10,9 @@ import { type FileBytes, fileBytesOf, hasHoles, resized, wholeOf, written } from
 
 const PAGE_BYTES = 4096;
 const SECTOR_BYTES = 512;
-const MOMENTS_MAX = 8; // of one file's log that a crash mixes: each is a copy of the file
+const MOMENTS_MAX = 8; // Number of past states of a file that one crash can mix. Each state costs a copy of the file.
 
-/** A whole number from 0 up to below `bound`. */
+/** Returns a random integer in the range [0, `bound`). */
 export type Below = (bound: number) => number;
 
 export type TreeEntry =
@@ -33,7 +36,7 @@ class FileEntry {
     this.modified = modified;
   }
 
-  /** All of the content; not to be changed. */
+  /** The whole content as one array, which callers must not modify. */
   get bytes(): Uint8Array {
     return wholeOf(this.content);
   }
@@ -47,7 +50,7 @@ export type Common = {
   readonly id: number;
   readonly device: number;
   mode: number;
-  /** In seconds, with milliseconds where a program has set it. */
+  /** Modification time in seconds. It has a fractional part only if it was set explicitly. */
   modified: number;
   changed: number;
 };
@@ -63,17 +66,17 @@ export type FileNode = Common & {
 export type DirectoryNode = Common & {
   readonly kind: "directory";
   readonly entries: Map<FileName, Node>;
-  /** Entries before the log of names. */
+  /** The durable entries, before any logged directory operation is applied. */
   readonly base: Map<FileName, Node>;
   parent: DirectoryNode | null;
   removed: boolean;
-  /** Counts changes of names in it and anywhere below. */
+  /** Incremented whenever an entry changes in this directory or in any descendant. */
   version: number;
 };
 export type LinkNode = Common & { readonly kind: "link"; readonly target: ByteString; links: number };
 export type Node = FileNode | DirectoryNode | LinkNode;
 
-/** One name of one directory before and after an operation. */
+/** A change to one directory entry. `from` and `to` are its inode before and after, or null if it is absent. */
 export type Edit = {
   readonly dir: DirectoryNode;
   readonly name: FileName;
@@ -89,13 +92,13 @@ export function directoriesOf(edit: Edit): readonly Node[] {
   return [edit.from, edit.to].filter((node) => node?.kind === "directory") as readonly Node[];
 }
 
-/** True when `dir` is `node` or below it. */
+/** Returns true if `dir` is `node` or one of its descendants. */
 export function isWithin(dir: DirectoryNode, node: Node): boolean {
   for (let at: DirectoryNode | null = dir; at !== null; at = at.parent) if (at === node) return true;
   return false;
 }
 
-/** The file's bytes on the disk after the first `count` changes of the log. */
+/** Returns the content of the file after applying the first `count` logged changes to its durable content. */
 export function momentOf(node: FileNode, count: number): FileBytes {
   let bytes = node.durable;
   for (let at = 0; at < count; at++) {
@@ -106,7 +109,10 @@ export function momentOf(node: FileNode, count: number): FileBytes {
   return bytes;
 }
 
-/** Each page, and each side of a tear in it, shows a moment of the log of its own. */
+/**
+ * Returns the file as a power cut leaves it. Each page, and each side of a torn page, comes from a random point in the
+ * write log.
+ */
 export function settledFile(node: FileNode, below: Below): FileNode {
   let { durable, durableMode } = node;
   if (node.log.length > 0) {
@@ -115,7 +121,7 @@ export function settledFile(node: FileNode, below: Below): FileNode {
     const moments = counts.map((count) => wholeOf(momentOf(node, count)));
     const moment = (): Uint8Array => {
       const chosen = moments[below(moments.length)];
-      assert(chosen !== undefined, "one of the moments is drawn");
+      assert(chosen !== undefined, "the random index selects an existing state");
       return chosen;
     };
     const bytes = new Uint8Array(moment().length);
@@ -131,7 +137,7 @@ export function settledFile(node: FileNode, below: Below): FileNode {
   return settledAs(node, durable, durableMode);
 }
 
-/** A file of which nothing is volatile. */
+/** Returns a copy of the file with this content and mode, and no unsynced changes. */
 export function settledAs(node: FileNode, durable: FileBytes, durableMode: number): FileNode {
   return { ...node, bytes: durable, durable, mode: durableMode, durableMode, log: [], errors: NO_ERRORS };
 }
@@ -146,7 +152,7 @@ export function descendants(top: DirectoryNode): readonly { readonly path: strin
   for (let at = walk.pop(); at !== undefined; at = walk.pop()) {
     for (const name of sortedNames(at.dir)) {
       const node = at.dir.entries.get(name);
-      assert(node !== undefined, "a listed name is there");
+      assert(node !== undefined, "a listed name exists in its directory");
       const path = at.path === "" ? name : `${at.path}/${name}`;
       out.push({ path, node });
       if (node.kind === "directory") walk.push({ path, dir: node });
@@ -161,7 +167,7 @@ export function entryOf(node: Node): TreeEntry {
   return new FileEntry(node);
 }
 
-/** A directory and all above it have changed. */
+/** Increments the version of a directory and of all its ancestors. */
 export function changeNames(dir: DirectoryNode): void {
   for (let at: DirectoryNode | null = dir; at !== null; at = at.parent) at.version += 1;
 }
@@ -191,7 +197,7 @@ function linksOfDirectory(dir: DirectoryNode): number {
   return 2 + Array.from(dir.entries.values()).filter((node) => node.kind === "directory").length;
 }
 
-/** A copy of all that is visible, durable and with the same hard links. */
+/** Returns a fully durable copy of the visible tree, preserving hard links. */
 export function copyTree(top: DirectoryNode): DirectoryNode {
   const files = new Map<Node, Node>();
   const copyDirectory = (from: DirectoryNode, parent: DirectoryNode | null): DirectoryNode => {
@@ -213,7 +219,7 @@ export function copyTree(top: DirectoryNode): DirectoryNode {
   return copyDirectory(top, null);
 }
 
-/** Every name of a file below, sorted by path. */
+/** Returns every file below `top`, once for each hard link, sorted by path. */
 export function filesBelow(
   top: DirectoryNode,
 ): readonly { readonly path: string; readonly file: FileNode }[] {

@@ -1,6 +1,8 @@
 /**
- * What a client uploads that has only those blocks of a directory which another one lacks, as after `ciruela mount --write`:
- * the tree without its hashes, and files that have nothing but these blocks.
+ * Builds a partial upload, as `ciruela mount --write` does: the client has only the blocks that the previous version
+ * lacks.
+ *
+ * The result consists of an index without hashes, and data files that contain only the new blocks.
  */
 import { addDirectory, addFile, addLink, build, createBuilder } from "../../kernel/index/builder.ts";
 import type { IndexBody } from "../../kernel/index/builder.ts";
@@ -11,7 +13,7 @@ import type { Content, ContentEntry } from "./content.ts";
 
 export type Part = {
   readonly tree: IndexBody;
-  /** The bytes of each block of the tree. */
+  /** The content of every block of the tree, in index order. */
   readonly blocks: readonly Uint8Array[];
   readonly runs: readonly Run[];
   readonly files: Content;
@@ -33,7 +35,7 @@ export function partOf(content: Content, before: Content): Part {
       const first = addFile(builder, name, entry.executable, entry.bytes.length);
       const own = blocksOf(entry);
       blocks.push(...own);
-      // Its first bytes are of no block.
+      // Start the data file with a padding byte that belongs to no block.
       const kept: Uint8Array[] = [Uint8Array.of(0)];
       const file = `${FOLDER}/${first}`;
       for (const [at, bytes] of own.entries()) {
@@ -48,7 +50,7 @@ export function partOf(content: Content, before: Content): Part {
   return { tree: build(builder), blocks, runs, files };
 }
 
-/** In the order of an index, where a slash is the least of all bytes. */
+/** Returns the directory paths in index order, in which a slash sorts before every other byte. */
 function directoriesOf(content: Content): readonly string[] {
   const keys = [...content].flatMap(([path, { kind }]) =>
     kind === "directory" ? [path.replaceAll("/", "\0")] : [],

@@ -1,6 +1,8 @@
 /**
- * The storage port over a simulated disk: programs advance call by call on a few virtual threads, between each other
- * and between everything else in the world, and answer later. A crash ends them between any two calls.
+ * Implements the storage port on a simulated disk.
+ *
+ * Storage routines run on a few virtual threads, one file-system call at a time. They interleave with each other and
+ * with all other simulated activity, and complete asynchronously. A crash can stop a routine between any two calls.
  */
 import { below } from "../../kernel/prng.ts";
 import type { OpId } from "../../kernel/ids.ts";
@@ -20,7 +22,9 @@ import { MachineFailure } from "../world/failure.ts";
 import type { Timeline } from "../world/timeline.ts";
 import type { Turns } from "../world/turns.ts";
 
-/** What a request does. A failure that the program does not catch is answered with its code. */
+/**
+ * Returns the storage routine for a request. An uncaught file-system failure completes the request with its error code.
+ */
 export type ProgramOf = (request: DiskRequest) => StorageProgram<DiskResult>;
 
 export type StorageOptions = {
@@ -30,25 +34,27 @@ export type StorageOptions = {
   readonly draws: Draws;
   readonly disk: SimDisk;
   readonly programOf: ProgramOf;
-  /** Of another protocol: requests of any kind run one after the other, and a program is told of its wrong calls. */
+  /**
+   * True for a user-defined protocol. Its requests run one at a time, and an invalid call throws inside the routine.
+   */
   readonly isOwn?: boolean;
-  /** Told of each call that was performed, and for what, before the program goes on. */
+  /** Called after each file-system call, before the routine resumes. */
   readonly performed: (call: FsCall, request: DiskRequest["kind"], op: OpId) => void;
-  /** How much longer than usual this call takes, in microseconds. */
+  /** Returns the injected extra latency of a call, in microseconds. */
   readonly stallOf: (call: FsCall) => number;
-  /** Told when a request comes or ends. */
+  /** Called when a request is queued or completes. */
   readonly changed: () => void;
 };
 
 export type SimStorage = {
   run(request: DiskRequest, done: (result: DiskResult) => void, moves?: () => void): void;
-  /** Everything in flight is gone; nothing is answered any more. */
+  /** Abandons all requests in flight. Their callbacks are never called. */
   kill(): void;
-  /** Stops between two calls, and goes on later. */
+  /** Pauses or resumes the storage threads, which stop between two calls. */
   setPaused(paused: boolean): void;
-  /** How many times slower than usual. */
+  /** Sets the factor by which the latency of every call is multiplied. */
   setSlowness(factor: number): void;
-  /** Kinds of the requests that run or wait. */
+  /** Returns the kinds of all running and queued requests. */
   kinds(): ReadonlySet<DiskRequest["kind"]>;
 };
 
@@ -58,20 +64,21 @@ type Job = {
   readonly program: DrivenProgram<DiskResult>;
   readonly done: (result: DiskResult) => void;
   readonly moves: () => void;
-  /** When it has begun, or has last said that it goes on. */
+  /** Time at which the request was submitted or last reported progress. */
   toldAt: number;
-  /** What asked for it. */
+  /** Trace ID of the event that issued the request. */
   readonly cause: number;
   answer: { readonly failure: unknown } | { readonly value: FsValue } | null;
 };
 
-/** What one kind of call takes; `source` draws the part below `spread`. */
+/** The latency of one kind of call: `least` microseconds, plus a random amount below `spread` from `source`. */
 type Cost = { readonly least: number; readonly spread: number; readonly source: Source };
 
-const MOVES = 1_000_000; // so often a long request says that it goes on, in microseconds
-const IN_TURN = { kind: "save_time" } as DiskRequest; // for the queue: all of this kind have one lock
-const THREADS = 4; // libuv's number; production has fewer or as many
-const ANSWER_MICROS_MAX = 60; // from a storage thread to the main one
+const MOVES = 1_000_000; // Interval at which a long request reports progress.
+/** A placeholder that serialises requests in the queue, because all requests of this kind take the same lock. */
+const IN_TURN = { kind: "save_time" } as DiskRequest;
+const THREADS = 4; // the default size of libuv's thread pool
+const ANSWER_MICROS_MAX = 60; // Maximum delay of a result from a storage thread to the main thread.
 
 export function createSimStorage(options: StorageOptions): SimStorage {
   const { host, timeline, turns, draws, disk } = options;
@@ -114,7 +121,7 @@ export function createSimStorage(options: StorageOptions): SimStorage {
     return 1 + below(wakes.next(), 40);
   }
 
-  /** One thread goes on with a program where it has one, and takes others until none is ready. */
+  /** Runs one virtual thread: resumes the job `begun`, if any, then takes jobs until none is ready. */
   function thread(begun: Job | null = null): void {
     for (let job = begun; ; job = null) {
       if (dead) return;
@@ -128,7 +135,9 @@ export function createSimStorage(options: StorageOptions): SimStorage {
     }
   }
 
-  /** Calls of one program, as many as nothing else in the world comes between; true when its thread is free again. */
+  /**
+   * Performs a job's calls until another simulated event is due. Returns true if the thread is free for another job.
+   */
   function advance(job: Job): boolean {
     for (;;) {
       timeline.setCause(job.cause);
@@ -172,7 +181,7 @@ export function createSimStorage(options: StorageOptions): SimStorage {
     options.performed(call, job.kind, job.op);
   }
 
-  /** The next call that a program wants, or null at its end. */
+  /** Resumes a routine and returns its next call, or null if it has finished. */
   function resume(job: Job): FsCall | null {
     const { answer, program } = job;
     job.answer = null;
@@ -256,7 +265,9 @@ function bytesOf(call: FsCall): number {
   }
 }
 
-/** Microseconds: the least, and below what more. A sync waits for the device. */
+/**
+ * Latency of each call in microseconds, as [minimum, random spread]. Syncs are slow because they wait for the device.
+ */
 const COSTS: { readonly [call in FsCall["call"]]?: readonly [number, number] } = {
   sync: [100, 4_000],
   sync_file_system: [500, 20_000],

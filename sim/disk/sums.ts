@@ -1,8 +1,11 @@
-/** Weak sums on a simulated disk, by sums of all bytes before each offset: another way than that of the programs. */
+/**
+ * Computes weak (rolling) checksums on a simulated disk. It uses prefix sums, so that it is independent of the
+ * production algorithm.
+ */
 import { SUM_BYTES } from "../../kernel/index/packed.ts";
 import type { Sighting } from "../../kernel/storage/call.ts";
 
-/** Up to each byte: the sum of the bytes, and that of each byte times its place, modulo 2^32. */
+/** Returns two prefix sums modulo 2^32: the sum of the bytes, and the sum of each byte multiplied by its position. */
 function sumsBefore(bytes: Uint8Array): { readonly plain: Uint32Array; readonly placed: Uint32Array } {
   const plain = new Uint32Array(bytes.length + 1);
   const placed = new Uint32Array(bytes.length + 1);
@@ -22,7 +25,9 @@ function sumOf({ plain }: Sums, start: number, end: number): number {
   return ((plain[end] as number) - (plain[start] as number)) >>> 0;
 }
 
-/** The first byte weighs as much as there are bytes, the last one 1. */
+/**
+ * Returns the weighted sum of a range, in which the weights fall from the range's length (first byte) to 1 (last byte).
+ */
 function weightedOf(sums: Sums, start: number, end: number): number {
   const byPlace = (sums.placed[end] as number) - (sums.placed[start] as number);
   return (Math.imul(end, sumOf(sums, start, end)) - byPlace) >>> 0;
@@ -40,7 +45,11 @@ export function sumBlocks(bytes: Uint8Array, blockBytes: number): Uint8Array {
   return sums;
 }
 
-/** @param offset  of the first byte in its file */
+/**
+ * Returns the first position in `bytes` at which the weak checksum of a wanted block matches.
+ *
+ * @param offset the file offset of the first byte
+ */
 export function findBlock(
   bytes: Uint8Array,
   offset: number,
@@ -49,8 +58,8 @@ export function findBlock(
   wanted: Uint8Array,
 ): Sighting | undefined {
   const view = new DataView(sums.buffer, sums.byteOffset, sums.byteLength);
-  const blocks = new Map<number, number[]>(); // by the second number
-  const some = new Uint8Array(SOME); // of those that are in the map, to look there seldom
+  const blocks = new Map<number, number[]>(); // block numbers by weighted sum
+  const some = new Uint8Array(SOME); // A hash filter that avoids most map lookups.
   for (let block = 0; block < sums.length / SUM_BYTES; block++) {
     const weighted = view.getUint32(block * SUM_BYTES + 4, true);
     some[weighted % SOME] = 1;

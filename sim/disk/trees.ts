@@ -1,4 +1,6 @@
-/** What readers see of a disk, walked again only where something has changed since the last look. */
+/**
+ * Caches snapshots of the visible subtrees of a disk, so that checkers walk a subtree again only after it has changed.
+ */
 import type { FileName } from "../../kernel/storage/call.ts";
 import {
   descendants,
@@ -9,12 +11,12 @@ import {
   type TreeEntry,
 } from "./node.ts";
 
-/** What is at one path. The same object comes again until anything of it changes. */
+/** A snapshot of the tree at one path. The cache returns the same object until the tree changes. */
 export type Subtree = {
   readonly kind: Node["kind"];
-  /** By path below it; empty but for a directory. */
+  /** All descendants, keyed by relative path. Empty unless the subtree is a directory. */
   readonly entries: ReadonlyMap<string, TreeEntry>;
-  /** The inodes of its directories, and at "" its own. */
+  /** Inode numbers of the subdirectories, keyed by relative path. The key "" is the subtree itself. */
   readonly folders: ReadonlyMap<string, number>;
 };
 
@@ -26,7 +28,7 @@ type Look = {
 };
 
 export type Looks = {
-  /** Null when nothing is there. `path` is made of names of one byte a character. */
+  /** Returns the subtree at `path` (one byte per character), or null if the path does not exist. */
   at(root: DirectoryNode, path: string): Subtree | null;
 };
 
@@ -48,7 +50,7 @@ export function createLooks(): Looks {
   };
 }
 
-/** Undefined when a name of the path is missing or no directory. */
+/** Returns the inode at `path`, or null if a component is missing or an ancestor is not a directory. */
 export function nodeAt(root: DirectoryNode, path: string): Node | null {
   let node: Node = root;
   for (const name of path.split("/")) {

@@ -1,8 +1,8 @@
-/** Reads small files whole: for protocols of examples and tests. */
+/** A helper that reads a small file completely, for example protocols and tests. */
 import { type FileName, FsFailure, type Handle, type StorageProgram } from "../../kernel/storage/call.ts";
 import { openFile, read, stat, using } from "../../kernel/storage/calls.ts";
 
-/** A file above `bytesMax` is refused as `io`, before it is read. */
+/** Reads a whole file. Fails with `io`, without reading, if the file is larger than `bytesMax`. */
 export function* readWhole(dir: Handle, name: FileName, bytesMax: number): StorageProgram<Uint8Array> {
   return yield* using(openFile(dir, name), (file) => readAll(file, bytesMax));
 }

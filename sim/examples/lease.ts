@@ -1,8 +1,8 @@
 /**
- * A leader lease, to run with `--cast sim/examples/lease.ts`. A server leads while a majority has promised it not to vote for
- * another one.
+ * Example protocol: a leader lease. Run it with `--cast sim/examples/lease.ts`. A server is the leader for as long as a
+ * majority has agreed not to vote for another server.
  *
- *   ask ROUND (to all) -> yes ROUND (a vote for LEASE_MS) -> majority: the server leads until LEASE_MS after it has asked
+ *   ask ROUND (broadcast) -> yes ROUND (a vote, valid for LEASE_MS) -> majority: leader until LEASE_MS after the request
  */
 import type { Effect } from "../../kernel/effect.ts";
 import type { Event } from "../../kernel/event.ts";
@@ -16,16 +16,16 @@ import { deedOf, type Line, type Script } from "../script/script.ts";
 import type { Start } from "../world/host-types.ts";
 
 const LEASE_MS = 3_000;
-const DRIFT_MS = 30; // the clocks of two servers run at other speeds
+const DRIFT_MS = 30; // safety margin for clock drift between servers
 const ROUND_MS = 500;
 
 function node({ address, peers }: NodeSpec, start: Start) {
   const chance = keyed(start.seed, "lease");
   const state = {
-    // A server does not know its votes of before a restart, so it waits until they have ended.
+    // Votes are not persisted, so a restarted server waits until any earlier vote has expired.
     vote: { to: "", until: start.now.mono + LEASE_MS },
     round: { name: "", at: 0, yes: new Set<string>() },
-    /** By its own clock `mono`; 0: it has never led. */
+    /** Expiry of this server's lease on its own monotonic clock, or 0 if it has never been the leader. */
     leadsUntil: 0,
     asksAt: start.now.mono + below(chance, 4 * ROUND_MS),
   };
@@ -52,7 +52,8 @@ function node({ address, peers }: NodeSpec, start: Start) {
   }
 
   function ask(now: Now): readonly Effect[] {
-    state.asksAt = now.mono + ROUND_MS + below(chance, 16 * ROUND_MS); // servers that ask at once split the votes
+    // Randomise the retry time, because simultaneous candidates split the vote.
+    state.asksAt = now.mono + ROUND_MS + below(chance, 16 * ROUND_MS);
     if (!votes(address, now)) return [];
     state.round = { name: String(below(chance, 2 ** 32)), at: now.mono, yes: new Set() };
     const others = peers.map((peer) => peer.address).toSorted();
@@ -76,7 +77,7 @@ type Server = ReturnType<typeof node>;
 
 export const cast: OwnCast<Server> = { node };
 
-/** Two servers never lead at once. */
+/** Safety invariant: two servers never hold the lease at the same time. */
 export const check: Check<Server> = (servers, _now, clockOf) => {
   const leaders = Object.keys(servers).filter(
     (name) => clockOf(name).mono < (servers[name]?.state.leadsUntil ?? 0),
@@ -84,13 +85,13 @@ export const check: Check<Server> = (servers, _now, clockOf) => {
   return leaders.length > 1 ? `${leaders.join(" and ")} lead at once` : null;
 };
 
-/** When the faults are over, some server leads. */
+/** Liveness invariant: by the end of the run, some running server has been the leader. */
 export const atEnd: Check<Server> = (servers) =>
   Object.values(servers).some((server) => server !== null && server.state.leadsUntil > 0)
     ? null
     : "no server has led";
 
-/** The members stay the same, and datagrams arrive as they were sent. */
+/** Removes the faults that this protocol does not tolerate: membership changes and corrupted datagrams. */
 export function suited(script: Script): Script {
   const isSuited = ({ verb }: Line): boolean => {
     const deed = deedOf(verb);

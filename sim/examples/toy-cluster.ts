@@ -1,10 +1,10 @@
 /**
- * Another protocol than ciruela's, to run with `--cast sim/examples/toy-cluster.ts`. It keeps its promises, and can be
- * made to break one of them. An upload is told as text, with the number of its content, from which each server makes the
- * files itself.
+ * Example protocol: a minimal alternative to Ciruela's replication. Run it with `--cast sim/examples/toy-cluster.ts`.
+ * It satisfies the upload invariants, and each `ToyBug` makes it violate one of them.
  *
- * A client sends its upload to the servers until each has answered `have`. Once a second a server sends all that it knows
- * to its peers. Of two uploads at one path the one that was signed later wins.
+ * An upload is a text message with a content number, from which each server generates the files itself. A client sends
+ * its upload until every server has responded with `have`. Once a second, each server sends all the uploads that it
+ * knows to its peers. If two uploads have the same path, the later signature wins.
  */
 import type { Effect } from "../../kernel/effect.ts";
 import type { TraceFields } from "../../kernel/log-events.ts";
@@ -36,10 +36,12 @@ const STAGE = ".tmp.stage" as FileName;
 const MINUTE = 60_000_000; // microseconds
 const UNKNOWN = ["betray", "rot", "edit", "remove", "put", "leave", "peers", "config", "reload", "keys"];
 
-/** What `--cast` runs. */
+/** The protocol that `--cast` runs, with no bug enabled. */
 export const cast: Cast = toyCast("none");
 
-/** What of a planned script a toy can be asked: it knows no keys, no clocks far off, no bit rot, and nothing that lies. */
+/**
+ * Removes the script lines that this protocol does not support: keys, large clock skew, bit rot and Byzantine servers.
+ */
 export function suited(script: Script): Script {
   const isSuited = ({ verb }: Line): boolean => {
     const deed = deedOf(verb);
@@ -54,7 +56,7 @@ export function suited(script: Script): Script {
   return { ...script, lines: script.lines.filter(isSuited) };
 }
 
-/** A mark of this protocol: `--marks` of `compare` counts it, and `observe` reads it. */
+/** Creates a trace event of this protocol. `observe` interprets it, and `compare --marks` can count it. */
 function toyMark(mark: string, fields: TraceFields): Effect {
   return { kind: "trace", mark, fields } as Effect;
 }
@@ -63,12 +65,12 @@ function textOf(bytes: Uint8Array): string {
   return utf8Decode(bytes) ?? "";
 }
 
-/** A message with its sum: bits flip on the way. */
+/** Encodes a message with a checksum, because the network may flip bits. */
 function sealed(text: string): Uint8Array {
   return utf8Encode(`${text} ${sumOf(text)}`);
 }
 
-/** Null for a message that is not what was sent. */
+/** Decodes a message. Returns null if its checksum does not match. */
 function opened(message: Uint8Array): string | null {
   const text = textOf(message);
   const end = text.lastIndexOf(" ");
@@ -81,7 +83,7 @@ function sumOf(text: string): string {
   return String(sum);
 }
 
-/** @param roundMs  how often a server tells its peers what it knows */
+/** @param roundMs the interval at which a server sends its state to its peers */
 export function toyCast(bug: ToyBug, roundMs = 1_000): Cast {
   return {
     node: (spec) => ({
@@ -124,7 +126,7 @@ function node(spec: NodeSpec, bug: ToyBug, roundMs: number) {
   let loaded = false;
   let loading = false;
   let roundAt = 0;
-  const peers = new Set(spec.peers.map(({ address }) => address)); // and every server that sends us a datagram
+  const peers = new Set(spec.peers.map(({ address }) => address)); // senders of datagrams are added later
 
   function take(offer: Offer): void {
     const known = wanted.get(offer.path) ?? stored.get(offer.path);
@@ -180,7 +182,7 @@ function node(spec: NodeSpec, bug: ToyBug, roundMs: number) {
       if (now.mono >= roundAt) {
         roundAt = now.mono + roundMs;
         const known = sealed(JSON.stringify([...stored.values(), ...wanted.values()]));
-        // In an order that does not depend on which server spoke first: `--check` finds it when it does.
+        // Sort the peers so that the send order does not depend on arrival order, which `--check` would report.
         for (const address of bug === "no_gossip" ? [] : [...peers].toSorted((a, b) => (a < b ? -1 : 1))) {
           out.push({ kind: "send_datagram", to: address, bytes: known });
         }
@@ -244,7 +246,7 @@ function* noProgram(): StorageProgram<DiskResult> {
 
 function client(spec: ClientSpec) {
   const { path, content, files, bytes: size } = spec.upload;
-  // A name of exactly this tree.
+  // Derive the image ID from the parameters that determine the content.
   const image = [content, files, size]
     .map((each) => each.toString(16).padStart(8, "0"))
     .join("")

@@ -1,4 +1,4 @@
-/** The toy of `toy-cluster.ts` with four times as many rounds, to compare the two. */
+/** A variant of `toy-cluster.ts` that gossips four times as often, as an example for the `compare` command. */
 import { toyCast } from "./toy-cluster.ts";
 
 export { suited } from "./toy-cluster.ts";

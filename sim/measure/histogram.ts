@@ -1,11 +1,14 @@
-/** Measured values in order: quantiles, and how many lie between bounds. */
+/** Summarises measured values as quantiles and bucket counts. */
 
 export type Histogram = {
   readonly count: number;
-  /** The least value that at least this share of all does not exceed; null of nothing. `share` from 0 to 1. */
+  /** Returns the nearest-rank quantile for `share` between 0 and 1, or null if there are no values. */
   quantile(share: number): number | null;
   readonly max: number | null;
-  /** How many are at most each bound and above the one before; the last are above all bounds. Bounds ascend. */
+  /**
+   * Counts the values in each bucket, given ascending inclusive upper bounds. A final bucket counts values above all
+   * bounds.
+   */
   between(bounds: readonly number[]): readonly number[];
 };
 

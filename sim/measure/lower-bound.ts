@@ -1,21 +1,21 @@
 /**
- * The least time in which an image can be on all servers, whatever the schedule: no line carries more than it can, no
- * server sends a block that it does not have, and the number of servers with a block at best doubles in the time that it
- * takes to send it.
+ * A lower bound on the time to replicate an image to all servers, for any schedule. It follows from three constraints:
+ * no link exceeds its capacity, a server can send only blocks that it has, and the number of servers with a block at
+ * most doubles per block transfer time.
  *
- * Source: Mundinger, Weber and Weiss 2008 (arXiv cs/0606110) for equal lines; the capacity bound counts each line only
- * from when its server can have had a block.
+ * Source: Mundinger, Weber and Weiss 2008 (arXiv cs/0606110) for links of equal speed. The capacity bound counts each
+ * uplink only from the earliest time at which its server could have a block.
  */
 export type Lines = {
-  /** Blocks of the image. */
+  /** Number of blocks in the image. */
   readonly blocks: number;
-  /** Blocks a second that the client can send. */
+  /** The client's upload rate, in blocks per second. */
   readonly client: number;
-  /** Blocks a second of each server, up and down. */
+  /** Each server's upload and download rate, in blocks per second. */
   readonly servers: readonly { readonly up: number; readonly down: number }[];
 };
 
-/** Seconds; 0 when lines have no bound. */
+/** Returns the minimum replication time in seconds, or 0 if the links have unlimited bandwidth. */
 export function leastSeconds({ blocks, client, servers }: Lines): number {
   if (servers.length === 0) return 0;
   const fastest = Math.max(client, ...servers.map(({ up }) => up));
@@ -25,13 +25,16 @@ export function leastSeconds({ blocks, client, servers }: Lines): number {
   return Math.max(source, receiver, capacitySeconds({ blocks, client, servers }, fastest));
 }
 
-/** The fastest lines first: whichever servers have blocks first, no order gives more. */
+/**
+ * Returns the bound imposed by total upload capacity. It assumes the best case, in which the fastest servers get blocks
+ * first.
+ */
 function capacitySeconds({ blocks, client, servers }: Lines, fastest: number): number {
   const ups = servers.map(({ up }) => up).toSorted((a, b) => b - a);
   if (client === Infinity) return 0;
   const wanted = servers.length * blocks;
   let rate = client;
-  let missed = 0; // what the lines in use could have sent before they could have had a block
+  let missed = 0; // blocks not sent because an uplink had no data yet
   for (const [at, up] of ups.entries()) {
     const from = (Math.floor(Math.log2(at + 1)) + 1) / fastest;
     if ((wanted + missed) / rate <= from) break;

@@ -1,25 +1,25 @@
 /**
- * Two measurements of each of several runs, compared run by run: what varies from run to run is in both, so that a
- * small difference shows that would drown between two samples.
+ * Paired comparison of two measurements per run. Variation between runs affects both measurements alike, so pairing
+ * reveals small differences that two independent samples would hide.
  */
 export type Paired = {
   readonly runs: number;
   readonly meanA: number;
   readonly meanB: number;
-  /** Of B less A: its mean, and half the width of the interval that has the true mean in 95 of 100 such experiments. */
+  /** Mean of B minus A. `margin` is the half-width of its 95 % confidence interval. */
   readonly difference: number;
   readonly margin: number;
-  /** Runs in which B is less, the same, and more. */
+  /** Number of runs in which B is less than A. `same` and `more` count the other runs. */
   readonly less: number;
   readonly same: number;
   readonly more: number;
-  /** How likely so uneven a split is when neither is better: the sign test, both sides, without the runs that tie. */
+  /** The p-value of the two-sided sign test, which ignores ties. */
   readonly chance: number;
 };
 
 const NORMAL_95 = 1.959_964;
 
-/** @param pairs  at least one */
+/** @param pairs the measurements A and B of each run; must not be empty */
 export function comparePairs(pairs: readonly (readonly [a: number, b: number])[]): Paired {
   const runs = pairs.length;
   const mean = (values: readonly number[]): number => values.reduce((sum, each) => sum + each, 0) / runs;
@@ -42,7 +42,10 @@ export function comparePairs(pairs: readonly (readonly [a: number, b: number])[]
   };
 }
 
-/** Of 97.5 %. Source: Cornish and Fisher's expansion, Abramowitz and Stegun 26.7.5; within 1 % from 3 degrees on. */
+/**
+ * Returns the 97.5 % quantile of Student's t-distribution. The Cornish-Fisher expansion (Abramowitz and Stegun 26.7.5)
+ * is accurate to 1 % for 3 or more degrees of freedom.
+ */
 function studentQuantile(degrees: number): number {
   if (degrees === 1) return 12.706;
   if (degrees === 2) return 4.303;
@@ -55,7 +58,7 @@ function studentQuantile(degrees: number): number {
   return terms.reduce((sum, term, at) => sum + term / degrees ** (at + 1), z);
 }
 
-/** Exact: the sum of both tails of a binomial distribution of one half. */
+/** Returns the exact p-value: the sum of both tails of a binomial distribution with p = 1/2. */
 function signTest(less: number, more: number): number {
   const tosses = less + more;
   if (tosses === 0) return 1;
@@ -64,7 +67,10 @@ function signTest(less: number, more: number): number {
   return Math.min(1, 2 * tail);
 }
 
-/** The chance of `heads` in so many tosses, by factors that stay within range. */
+/**
+ * Returns the probability of exactly `heads` in `tosses` fair coin tosses. It interleaves the halvings to avoid
+ * overflow.
+ */
 function share(tosses: number, heads: number): number {
   let product = 1;
   let halves = tosses;

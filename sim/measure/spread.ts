@@ -1,6 +1,6 @@
 /**
- * How the news of a small image spreads through a healthy cluster whose lines lose datagrams: when each server knows of
- * it, and when each has it. Images follow each other in one cluster, each at a path of its own, given to one server.
+ * Measures how fast a small image propagates through a healthy cluster with datagram loss: when each server learns of
+ * it, and when each has stored it. Images are uploaded one after another, each to its own path and to a single server.
  */
 import { DEFAULT_LIMITS } from "../../kernel/config.ts";
 import { below, keyed } from "../../kernel/prng.ts";
@@ -14,29 +14,29 @@ import { MILLISECOND, SECOND } from "../world/timeline.ts";
 export type SpreadOptions = {
   readonly seed: number;
   readonly servers: number;
-  /** Datagrams of a hundred that are lost. */
+  /** Percentage of datagrams that are lost. */
   readonly lossPercent: number;
   readonly images: number;
 };
 
-/** In rounds of gossip since the first server accepted it. */
+/** Propagation delays, in gossip rounds since the first server accepted the image. */
 export type Spread = {
-  /** Of every server and image. */
+  /** Delay until a server starts downloading (`knows`) and finishes (`has`), with one value per server and image. */
   readonly knows: readonly number[];
   readonly has: readonly number[];
-  /** Of every image: until the last server. */
+  /** Delay until the last server starts downloading (`allKnow`) and finishes (`allHave`), with one value per image. */
   readonly allKnow: readonly number[];
   readonly allHave: readonly number[];
-  /** Servers and images that did not come together in time. */
+  /** Number of times that a server did not get an image before the timeout. */
   readonly missing: number;
 };
 
 const SETTLED = 10 * SECOND;
-const REST = 2 * SECOND; // between two images
+const REST = 2 * SECOND; // idle time between two uploads
 const PATIENCE = 120 * SECOND;
 const LOOK = 20 * MILLISECOND;
 const ROUND = DEFAULT_LIMITS.gossipIntervalMs * MILLISECOND;
-const SMALL = 200; // bytes of a file, at most
+const SMALL = 200; // maximum size of the uploaded file
 
 type Times = Map<string, number>;
 
@@ -83,7 +83,7 @@ export function runSpread(
     const [knows, has]: [Times, Times] = [new Map(), new Map()];
     started.set(path, knows);
     done.set(path, has);
-    // Somewhere in a round, which is where an operator begins.
+    // Start the upload at a random point in the gossip round, as a real user would.
     world.runUntil(world.timeline.now() + below(stream, ROUND));
     startUpload(cluster, cast, {
       kind: "upload",

@@ -1,6 +1,6 @@
 /**
- * One upload to a healthy cluster with lines of a given speed: how long until every server has it, against the least
- * time in which that is possible.
+ * Measures how long one upload takes to reach every server of a healthy cluster with links of a given speed, and
+ * compares that with the theoretical minimum.
  */
 import { assert } from "../../kernel/assert.ts";
 import { keyed, next } from "../../kernel/prng.ts";
@@ -24,48 +24,53 @@ import type { World } from "../world/world.ts";
 export type SwarmOptions = {
   readonly seed: number;
   readonly servers: number;
-  /** Of the image. */
+  /** Size of the image. */
   readonly bytes: number;
-  /** Of every line, up and down, the client's among them. */
+  /** Upload and download rate of every link, including the client's. */
   readonly bitsPerSecond: number;
-  /** Servers belong to so many zones in turn. */
+  /** Number of zones, to which servers are assigned round-robin. */
   readonly zones?: number;
-  /** Of a hundred servers, those whose lines have a tenth of the rate. */
+  /** Percentage of servers whose links have a tenth of the normal rate. */
   readonly slowPercent?: number;
-  /** Each server has a processor with these. Without them, servers take no time. */
+  /** CPU costs for each server's simulated processor. If omitted, processing takes no time. */
   readonly prices?: Prices | undefined;
 };
 
 export type Swarm = {
   readonly blocks: number;
-  /** Servers that have the image. */
+  /** Number of servers that have committed the image. */
   readonly done: number;
-  /** Seconds from the client's signature to the last server's commit; null when some have none in time. */
+  /** Seconds from the client's signature to the last commit, or null if some server did not finish in time. */
   readonly seconds: number | null;
   readonly leastSeconds: number;
-  /** The same of the servers whose lines are not slow; null if all are alike. */
+  /** The measured and minimum times for the fast servers only, or null if there are no slow servers. */
   readonly fast: { readonly seconds: number | null; readonly leastSeconds: number } | null;
-  /** Bytes with all headers, from the signature on. */
+  /** Bytes sent since the signature, including all headers. */
   readonly traffic: Traffic;
-  /** How often each block has entered a zone from another one; null without zones, and where only traffic is counted. */
+  /**
+   * Mean number of times that a block enters a zone from outside. Null without zones, and for runs of the full kernel.
+   */
   readonly crossings: number | null;
   readonly events: number;
-  /** Microseconds of the processors of all servers together. */
+  /** Total simulated CPU time of all servers, in microseconds. */
   readonly work: number;
 };
 
 const FILE_BYTES = 32 * PIECE_BYTES;
-const UPLOAD_AT = 5 * SECOND; // all servers know each other by then
+const UPLOAD_AT = 5 * SECOND; // all servers have discovered each other by then
 const ENTRY_POINTS = 8;
-export const SERVER_DELAY = { delayMin: 200, delayMax: 300 }; // microseconds one way: 0.5 ms there and back
+export const SERVER_DELAY = { delayMin: 200, delayMax: 300 }; // one-way microseconds, for a 0.5 ms round trip
 export const CLIENT_DELAY = { delayMin: 2_000, delayMax: 3_000 };
 const SCAN = 40 * MILLISECOND;
 const SLOW_TIMES = 10;
-const PATIENCE = 60; // seconds, and as many times the bound as the next
+const PATIENCE = 60; // The timeout is this many seconds plus `BOUNDS_MAX` times the theoretical minimum.
 const BOUNDS_MAX = 20;
 const LOOK = 10 * MILLISECOND;
 
-/** Bits a second of the server with this place, from 0. Slow ones are spread evenly, and the first is one of them. */
+/**
+ * Returns the link rate in bits per second of the server at index `at`. Slow servers are spaced evenly, starting with
+ * the first.
+ */
 export function rateOf({ bitsPerSecond, slowPercent = 0 }: SwarmOptions, at: number): number {
   const slowBefore = (servers: number): number => Math.ceil((servers * slowPercent) / 100);
   return slowBefore(at + 1) > slowBefore(at) ? bitsPerSecond / SLOW_TIMES : bitsPerSecond;
@@ -82,7 +87,9 @@ export function leastOf(options: SwarmOptions, isCounted = (_rate: number): bool
   });
 }
 
-/** @param doneAt  microseconds from the signature to the commit of each server with a fast line, null without one */
+/**
+ * @param doneAt for each fast server, the microseconds from the signature to its commit, or null if it did not commit
+ */
 export function fastOf(options: SwarmOptions, doneAt: readonly (number | null)[]): Swarm["fast"] {
   const { bitsPerSecond, slowPercent = 0 } = options;
   if (slowPercent === 0 || doneAt.length === 0) return null;
@@ -93,12 +100,12 @@ export function fastOf(options: SwarmOptions, doneAt: readonly (number | null)[]
   };
 }
 
-/** Microseconds after which a swarm is given up. */
+/** Returns the timeout in microseconds for a swarm whose theoretical minimum is `least` seconds. */
 export function patienceOf(least: number): number {
   return Math.ceil((PATIENCE + BOUNDS_MAX * least) * SECOND);
 }
 
-/** A cluster that has just been given an image. */
+/** A running cluster in which the upload has just started. */
 export type BegunSwarm = {
   readonly world: World;
   readonly names: readonly string[];
@@ -158,7 +165,7 @@ export function beginSwarm(
     to: names.slice(0, ENTRY_POINTS),
   };
   startUpload(cluster, cast, verb, imageOf(bytes));
-  // Names are looked up and connections open before the client has read and signed its files.
+  // Delay the client's scan, so that name resolution and connection setup finish before it signs.
   world.host("c1")?.hang("digest_names", SCAN, () => {});
   const rates = new Map(names.map((name, at) => [name, rateOf(options, at)]));
   for (const { name, station } of world.hosts()) {
@@ -173,7 +180,7 @@ export function beginSwarm(
     processors,
     hostOf(name) {
       const host = world.host(name);
-      assert(host !== undefined, "all hosts of a swarm stay");
+      assert(host !== undefined, "no host is ever removed from a swarm");
       return host;
     },
   };
@@ -216,7 +223,7 @@ export function runSwarm(options: SwarmOptions, cast: Cast, crypto: Crypto): Swa
   };
 }
 
-/** Files of 1 MiB, the last of what is left; no two blocks are the same. */
+/** Generates an image of 1 MiB files, with the remainder in the last file. All its blocks are distinct. */
 export function imageOf(bytes: number): Content {
   const content = new Map<string, ContentEntry>();
   for (let from = 0; from < bytes; from += FILE_BYTES) {

@@ -1,15 +1,15 @@
-/** What a run has sent, and how near its uploads came to the least time that its lines allow. */
+/** Measures the network traffic of a run, and how close its uploads came to the minimum time that the links allow. */
 import { PIECE_BYTES } from "../disk/file-bytes.ts";
 import type { Host } from "../world/host-types.ts";
 import { leastSeconds } from "./lower-bound.ts";
 import { SECOND } from "../world/timeline.ts";
 
-/** Bytes with all headers. */
+/** Byte counts of a run, including all headers. */
 export type Traffic = {
   readonly total: number;
-  /** Sent by clients. */
+  /** Bytes sent by clients. */
   readonly clients: number;
-  /** Of the server that sent, or received, most. */
+  /** Most bytes that any one server sent. `downMost` is the most that any one received. */
   readonly upMost: number;
   readonly downMost: number;
 };
@@ -25,17 +25,20 @@ export function trafficOf(servers: readonly Host[], clients: readonly Host[]): T
   };
 }
 
-/** Virtual microseconds of one upload, by its number. */
+/**
+ * Progress of one upload: the simulated microseconds of its signature and of the latest commit, and the servers that
+ * have it.
+ */
 type Times = { readonly blocks: number; signed: number | null; last: number; readonly hosts: Set<string> };
 
-/** When uploads were signed, and which servers have reported them. */
+/** Tracks when each upload was signed, and which servers have reported it as complete. */
 export type Deliveries = {
   expect(upload: number, blocks: number): void;
   signed(upload: number, time: number): void;
   reported(upload: number, host: string, time: number): void;
   /**
-   * The least time divided by the time that it took, from the signature to the last of these servers; null when one
-   * of them has none of it, or when no line has a bound.
+   * Returns the theoretical minimum time divided by the actual time from the signature to the last of these servers.
+   * Returns null if any of them does not have the upload, or if no link has a bandwidth limit.
    */
   efficiency(upload: number, client: Host, servers: readonly Host[]): number | null;
 };

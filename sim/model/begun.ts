@@ -1,22 +1,25 @@
-/** How the servers of a swarm begin. */
+/**
+ * The initial conditions of the swarm model: when each server starts downloading, which neighbours it follows, and its
+ * assigned part of the image. All times are microseconds after the client's signature.
+ */
 import type { Address, MachineId } from "../../kernel/ids.ts";
 import type { PackedIndex } from "../../kernel/index/packed.ts";
 import type { Part } from "../../kernel/wire/message.ts";
 
-/** Times are microseconds after the client's signature. */
+/** At time `at`, the server `by` subscribes to the block announcements of the server `of`. */
 export type Follow = { readonly by: Address; readonly of: Address; readonly at: number };
 export type Start = {
   readonly address: Address;
   readonly machine: MachineId;
   readonly zone: string | null;
-  /** Of its line. */
+  /** The rate of this server's link. */
   readonly bitsPerSecond: number;
-  /** It can request blocks: its stage is prepared, or it has requested one. */
+  /** The time from which the server can request blocks: its stage is ready, or it has sent its first request. */
   readonly at: number;
 };
 /** The client assigns a part of the image to a server. */
 export type Told = { readonly to: Address; readonly part: Part; readonly at: number };
-/** How servers begin. */
+/** The start-up phase of an upload, from which the model continues. */
 export type Begun = {
   readonly index: PackedIndex;
   readonly starts: readonly Start[];

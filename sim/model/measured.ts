@@ -1,6 +1,7 @@
 /**
- * What the model of a swarm cannot compute by itself, measured with the whole kernel: when each server of the cluster can request
- * blocks and of which servers, and how long the disk needs for a block and for the commit.
+ * Calibrates the swarm model by running the full kernel. It measures the inputs that the model cannot compute: when
+ * each server starts requesting blocks and from which neighbours, and how long the disk takes for a block and for the
+ * commit.
  */
 import { assert } from "../../kernel/assert.ts";
 import type { Effect } from "../../kernel/effect.ts";
@@ -17,20 +18,26 @@ import type { Begun, Follow, Start, Told } from "./begun.ts";
 import { withMoreServers } from "./more-servers.ts";
 
 export type Measured = Begun & {
-  /** Samples of the time that each kind of request takes at a server's disk. */
+  /** Latency samples of the servers' disks, by kind of request. */
   readonly disk: Samples;
-  /** The time of the commit at a server whose disk was measured: it differs most, and the last one counts. */
+  /**
+   * Commit latency of each measured server. It is kept per server because it varies the most, and the slowest server
+   * decides the result.
+   */
   readonly commits: ReadonlyMap<Address, number>;
-  /** The same of the client's disk. */
+  /** Latency samples of the client's disk, by kind of request. */
   readonly source: Samples;
 };
 export type Samples = ReadonlyMap<string, readonly number[]>;
 
-/** Above, the whole kernel starts this many servers, and the times of the others are drawn from theirs. */
+/**
+ * Maximum number of servers whose start-up the full kernel simulates. Start-up times for larger clusters are sampled
+ * from these.
+ */
 const STARTS_MAX = 150;
-/** Few servers have the same disks as many. */
+/** Number of servers used to measure disk latency, which does not depend on the cluster size. */
 const FEW = 8;
-/** After the last server can request blocks, the last connections to neighbours open. */
+/** Extra time after the last server has started, during which the remaining connections to neighbours open. */
 const REST = 5 * MILLISECOND;
 const START_MAX = 60 * SECOND;
 const SAMPLES_MAX = 2_000;
@@ -65,7 +72,7 @@ export function measure(options: SwarmOptions, cast: Cast, crypto: Crypto): Meas
   };
 }
 
-/** The whole cluster, until each server requests blocks. */
+/** Runs the full cluster until every server has started to request blocks, and returns the start-up times. */
 export function measureStart(options: SwarmOptions, cast: Cast, crypto: Crypto): Begun {
   let signedAt: number | null = null;
   let index: PackedIndex | null = null;
@@ -86,7 +93,7 @@ export function measureStart(options: SwarmOptions, cast: Cast, crypto: Crypto):
       const { message } = decoded;
       if (message.kind === "notification" && message.notification.type === "Follow") {
         const of = dialled.get(conn);
-        assert(of !== undefined, "a server follows those that it has dialled");
+        assert(of !== undefined, "a server sends Follow only on connections that it dialled");
         follows.push({ by: address, of, at: since() });
       }
       if (message.kind === "request" && message.request.type.startsWith("GetBlock")) begins();
@@ -126,18 +133,22 @@ export function measureStart(options: SwarmOptions, cast: Cast, crypto: Crypto):
     },
   });
   const end = now() + START_MAX;
-  // Servers begin by news of others, maybe before the client has reached all of its own.
+  // Also wait for all part assignments, because a server may learn of the upload from a peer before the client reaches
+  // it.
   const hasParts = (): boolean => new Set(parts.map(({ to }) => to)).size >= (parts.at(-1)?.part.parts ?? 1);
   while ((starts.size < options.servers || !hasParts()) && now() < end) world.runUntil(now() + MILLISECOND);
   assert(
     starts.size === options.servers && index !== null,
-    "each server of a healthy cluster requests blocks",
+    "every server of a healthy cluster starts to request blocks",
   );
   world.runUntil(now() + REST);
   return { index, follows, parts, starts: [...starts.values()] };
 }
 
-/** A whole upload of this image to few servers. They have no processors, for which the answers of their disks would wait. */
+/**
+ * Measures disk latencies by uploading the image to a few servers. CPU costs are disabled, because waiting for the CPU
+ * would distort the samples.
+ */
 function measureDisks(
   options: SwarmOptions,
   cast: Cast,
@@ -183,6 +194,6 @@ function measureDisks(
   });
   const end = now() + patienceOf(leastOf({ ...options, slowPercent: 0 }));
   while (done.size < servers && now() < end) world.runUntil(now() + 10 * MILLISECOND);
-  assert(done.size === servers, "each server of a healthy cluster receives the image");
+  assert(done.size === servers, "every server of a healthy cluster receives the image");
   return { disk, commits, source };
 }

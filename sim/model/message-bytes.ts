@@ -1,4 +1,4 @@
-/** The length on the line of the messages that the model of a swarm sends, with all headers. */
+/** Computes the wire size, including all headers, of the messages that the swarm model sends. */
 import type { VPath } from "../../kernel/ids.ts";
 import type { PackedIndex } from "../../kernel/index/packed.ts";
 import { hashOfBlock, pathOf, placeOfBlock } from "../../kernel/index/view.ts";
@@ -12,7 +12,9 @@ function lengthOf(message: Message): number {
   return encodeFrame(message).length + FRAME_HEADER_BYTES;
 }
 
-/** By the number of blocks in it; a request for one block of a client names its file and hash. */
+/**
+ * Caches request sizes by number of blocks. Key 0 is a `GetBlock` request, which identifies one block by file and hash.
+ */
 const requests = new Map<number, number>();
 
 export function bytesOfRequest(

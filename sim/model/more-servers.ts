@@ -1,6 +1,7 @@
 /**
- * The start of a large cluster, drawn from that of a smaller one: news of the image goes from each server to those that it follows, and
- * the times from one step to the next are the same in both.
+ * Extrapolates the start-up phase of a large cluster from that of a smaller one. A server announces the image to the
+ * neighbours that it follows. The delay of each step does not depend on the cluster size, so we sample it from the
+ * measured delays.
  */
 import type { Address, MachineId } from "../../kernel/ids.ts";
 import { around } from "../../kernel/fetch/zones.ts";
@@ -11,13 +12,13 @@ import { type SwarmOptions, rateOf } from "../measure/swarm.ts";
 import { createTimeline } from "../world/timeline.ts";
 import type { Begun, Follow, Start } from "./begun.ts";
 
-/** Microseconds of each server, or of each followed one. */
+/** Measured delays of the start-up steps, in microseconds. */
 type Steps = {
-  /** From the first server that follows it to the first one that it follows. */
+  /** Delays between a server's first follower subscribing and the server sending its own first `Follow`. */
   readonly hops: readonly number[];
-  /** From the first one that it follows to each. */
+  /** Delays between a server's first `Follow` and each `Follow` that it sends. */
   readonly follows: readonly number[];
-  /** From there to its first request. */
+  /** Delays between a server's first `Follow` and its first block request. */
   readonly starts: readonly number[];
 };
 

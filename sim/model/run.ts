@@ -1,4 +1,7 @@
-/** One upload to a healthy cluster, computed by the model. It has the same result as `runSwarm` of `../swarm.ts`. */
+/**
+ * Simulates one upload to a healthy cluster with the swarm model. The result has the same form as that of `runSwarm`,
+ * which uses the full kernel.
+ */
 import type { Crypto } from "../digest/crypto.ts";
 import { PIECE_BYTES } from "../disk/file-bytes.ts";
 import type { Cast } from "../run/participants.ts";

@@ -1,7 +1,9 @@
 /**
- * A swarm without frames, catalogs, gossip and storage programs: at each server the download of `kernel/fetch` and the credit of
- * `kernel/rpc`, over lines and disks that take their time. It computes a thousand servers in the time in which the whole kernel computes
- * a hundred. The start of each server and the times of the disks are measured with the whole kernel.
+ * A fast model of block distribution in a large cluster. Each server runs the real block scheduler (`kernel/fetch`) and
+ * flow control (`kernel/rpc`) over simulated links and disks, but without frames, catalogs, gossip or storage routines.
+ *
+ * It simulates a thousand servers in the time that the full kernel needs for a hundred. Start-up times and disk
+ * latencies are calibrated with the full kernel.
  */
 import type { Promised } from "../../kernel/catalog/catalog.ts";
 import { DEFAULT_LIMITS, directoryConfig } from "../../kernel/config.ts";
@@ -45,10 +47,10 @@ import type { Measured, Samples } from "./measured.ts";
 import { bytesOfAnswer, bytesOfHave, bytesOfRequest } from "./message-bytes.ts";
 
 export type BlocksRun = {
-  /** Microseconds from the client's signature to the last commit; null when a server is without the image. */
+  /** Microseconds from the client's signature to the last commit, or null if some server did not finish. */
   readonly took: number | null;
   readonly done: number;
-  /** Blocks that a server has requested of another zone. */
+  /** Number of blocks that servers requested from a different zone. */
   readonly across: number;
   readonly client: Lane;
   readonly servers: readonly Pick<Server, "up" | "down" | "processor" | "doneAt">[];
@@ -63,7 +65,7 @@ type Question = {
 type Server = {
   readonly number: number;
   readonly start: Start;
-  /** Of what the client sends; null for a server that does not know the client. */
+  /** The part of the image that the client assigned to this server, or null if the client has not contacted it. */
   part: Part | null;
   readonly up: Lane;
   readonly down: Lane;
@@ -73,7 +75,7 @@ type Server = {
   readonly credit: Credit<Question>;
   readonly followers: Set<Server>;
   isReady: boolean;
-  /** Microseconds after the signature; null while it lacks the image. */
+  /** Time of the commit in microseconds after the signature, or null until the server has the image. */
   doneAt: number | null;
   tellAt: number;
 };
@@ -121,7 +123,9 @@ export function runBlocks(
     return server;
   });
 
-  /** `to`: null for the client. */
+  /**
+   * Sends `bytes` to a server, or to the client if `to` is null. Returns the time at which they have left the sender.
+   */
   function carry(from: Lane, to: Server | null, bytes: number, delay: number, handle: () => void): number {
     const arrived = to === null ? handle : () => work(to, bytes, handle);
     const left = transmit(from, timeline.now(), bytes);
@@ -174,7 +178,10 @@ export function runBlocks(
     if (download.untold.length > 0) tellFollowers(server);
   }
 
-  /** What the disk is asked for. The stage is prepared already when a server begins. */
+  /**
+   * Completes a disk request after a sampled latency. Preparing the stage is instant, because the start-up time
+   * includes it.
+   */
   function store(server: Server, { purpose, request }: Extract<FetchOut, { kind: "disk" }>): void {
     const answer = (result: DiskResult): void =>
       perform(server, diskDone(server.download, purpose, result, server.view));
@@ -233,7 +240,7 @@ export function runBlocks(
     });
   }
 
-  /** As `kernel/downloads/following.ts` does. */
+  /** Announces new blocks to the server's followers, in the same way as `kernel/downloads/following.ts`. */
   function tellFollowers(server: Server): void {
     const { download, followers, credit, view } = server;
     const isBusy = credit.shared >= CREDIT_SHARED_MAX;
@@ -340,7 +347,7 @@ function promiseOf({ image }: PackedIndex): Promised {
   return { image, timestamp: 0, signatures: [], stage: "stage", mode: "replace" };
 }
 
-/** The client, and the neighbours. */
+/** Returns the block sources of a download: its neighbours, and the client if it has assigned a part. */
 function candidatesOf(part: Part | null, { neighbours }: Download): readonly Candidate[] {
   const client: Candidate = {
     holder: CLIENT,

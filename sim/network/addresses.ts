@@ -1,14 +1,14 @@
-/** Where hosts are on the network, and where each has its database and its images. */
+/** The network addresses of simulated hosts, and the paths of their database and image directories. */
 import type { Address } from "../../kernel/ids.ts";
 import type { RootName } from "../../kernel/storage/call.ts";
 
 export const DB = "/var/db" as RootName;
-/** The directory that every server has, and its name in paths. */
+/** The image directory that every server has. `KEY` is its name in virtual paths. */
 export const IMAGES = "/srv/site" as RootName;
 export const KEY = "site";
 const PORT = 24_783;
 
-/** One text each, of a thousand peer files: texts that are the same one are compared in no time. */
+/** Interns addresses, so that a thousand peer files share the same strings and comparisons are fast. */
 const addresses = new Map<string, Address>();
 
 export function addressOf(name: string): Address {

@@ -1,15 +1,18 @@
 /**
- * One direction of a host's line, shared by all that it sends or receives: first come, first served. What is on its way
- * is cut into packets, so that the receiver's line takes the first of them while the sender's still sends the last.
+ * Models the bandwidth of one direction of a host's network link, as a first-in, first-out queue that all its traffic
+ * shares.
+ *
+ * Transfers are pipelined as if they were split into packets: the receiver takes the first bytes while the sender is
+ * still sending the last.
  */
 import { SECOND } from "../world/timeline.ts";
 
 export type Lane = {
-  /** Infinity: takes no time. */
+  /** The link's bandwidth. `Infinity` means that transfers take no time. */
   bitsPerSecond: number;
-  /** Virtual microseconds at which it has taken all that it was given. */
+  /** Virtual time, in microseconds, at which the queue becomes empty. */
   freeAt: number;
-  /** All that it was ever given. */
+  /** Total number of bytes that were ever queued. */
   bytes: number;
 };
 
@@ -17,7 +20,7 @@ export function createLane(): Lane {
   return { bitsPerSecond: Infinity, freeAt: 0, bytes: 0 };
 }
 
-/** @returns the whole microsecond at which the last byte is out */
+/** Queues bytes for sending, and returns the time in whole microseconds at which the last byte leaves. */
 export function transmit(lane: Lane, now: number, bytes: number): number {
   lane.bytes += bytes;
   if (lane.bitsPerSecond === Infinity) return now;
@@ -26,9 +29,9 @@ export function transmit(lane: Lane, now: number, bytes: number): number {
 }
 
 /**
- * `now` is when the last byte could be there at the earliest, as sent by `from`.
+ * Queues bytes for receiving, and returns the time in whole microseconds at which the last byte arrives.
  *
- * @returns the whole microsecond at which it is
+ * `now` is the earliest time at which the last byte could arrive from the sender, whose queue is `from`.
  */
 export function receive(lane: Lane, from: Lane, now: number, bytes: number): number {
   lane.bytes += bytes;

@@ -1,11 +1,13 @@
 /**
- * Connections between stations: framed, ordered, slow where the line is slow. They end as adapters/net/websocket.ts ends
- * them: `silent` after 5 s without a byte or 3 s of a handshake, `broken` or `closed` when the other side went,
- * `refused` when no process listens.
+ * Simulated connections, which deliver frames in order, subject to latency and bandwidth.
  *
- *   dialling --accepted--> open --ended--> gone        each end for itself: one may be gone while the other waits
+ * Connections close for the same reasons as in `adapters/net/websocket.ts`: `silent` after 5 s without data or 3 s of
+ * handshake, `broken` or `closed` when the other side goes away, and `refused` when no process is listening.
  *
- * Loss costs a retransmission and never a frame; a cut holds frames back until it is healed or an end is silent.
+ *   dialling --accepted--> open --> ended
+ *
+ * Each end has its own state, so a connection can be half-open. Packet loss delays a frame by a retransmission, but
+ * never drops it. A partition holds frames back until it heals or an end times out.
  */
 import { assert } from "../../kernel/assert.ts";
 import type { CloseReason } from "../../kernel/event.ts";
@@ -21,8 +23,8 @@ import { MILLISECOND, SECOND } from "../world/timeline.ts";
 
 const HANDSHAKE = 3 * SECOND;
 const SILENCE = 5 * SECOND;
-const BEAT = 1 * SECOND; // pings, and the check of silence
-const PART = 100 * MILLISECOND; // so often a client is told that more of a frame has come
+const BEAT = 1 * SECOND; // Interval between pings and between idle checks.
+const PART = 100 * MILLISECOND; // Interval at which a client is notified of progress on a partly received frame.
 const RETRANSMIT = 200 * MILLISECOND;
 export const FRAME_HEADER_BYTES = 68;
 
@@ -30,40 +32,40 @@ type End = {
   readonly station: Station;
   readonly conn: ConnId;
   state: "dialling" | "open" | "ended";
-  /** Frames on their way here, and those that a cut keeps back. */
+  /** Arrival time of the last frame sent to this end. `held` contains the frames that a partition is blocking. */
   lastArrival: number;
   held: Uint8Array[];
-  /** When the last frame that has arrived is read. */
+  /** Time at which the process reads the last frame that has arrived. */
   readAt: number;
-  /** Frames that have arrived and are not read yet. */
+  /** Number of frames that have arrived but have not been read yet. */
   unread: number;
   flushing: boolean;
-  /** Something large was lost on its way here: until that comes, nothing behind it does. */
+  /** True if a large frame is stuck at an MTU black hole, which also blocks all later frames. */
   isJammed: boolean;
-  /** Since when nothing has come from the other side; null while it talks. */
+  /** Time since which nothing can arrive from the other end, or null if that end is responsive. */
   muteSince: number | null;
-  /** What the other side will learn of this end. */
+  /** The close reason that the other end sees after this end has closed. */
   goodbye: "closed" | "broken";
   parting: boolean;
-  /** It went without a word, and its system answers nothing. */
+  /** True if this end disappeared silently, so that its host sends neither FIN nor RST. */
   vanished: boolean;
 };
 
 type Link = { readonly dialler: End; readonly acceptor: End };
 
 export type LinkTable = {
-  /** `tls`: only to a server with a common key. */
+  /** Opens a connection. With `tls`, it succeeds only if the server shares a cluster key. */
   dial(station: Station, conn: ConnId, address: Address, tls?: boolean): void;
-  /** `sent`: called when the frame has left the line of its station, if the connection is still there. */
+  /** Sends a frame. `sent` is called when the frame has left the sender's uplink, if the connection is still open. */
   send(station: Station, conn: ConnId, bytes: Uint8Array, sent?: () => void): void;
   close(station: Station, conn: ConnId): void;
-  /** The process is gone: its ends are, too, and hear nothing. */
+  /** Closes all connections of a process that has exited, without notifying that process. */
   drop(station: Station): void;
-  /** Every connection between the two is broken, and both learn of it. Returns how many there were. */
+  /** Resets every connection between two hosts, notifying both ends. Returns the number of connections. */
   reset(a: string, b: string): number;
-  /** `a` loses its connections to `b`, which is never told: it hears nothing any more. Returns how many there were. */
+  /** Makes connections half-open: `a` loses its connections to `b`, and `b` is not notified. Returns their number. */
   halve(a: string, b: string): number;
-  /** Both ends of some connection between the two are open, and what is sent there arrives. */
+  /** Returns true if the hosts have a connection that is open at both ends, and frames can pass in both directions. */
   areConnected(a: Station, b: Station): boolean;
   count(): number;
 };
@@ -74,7 +76,7 @@ export function createLinkTable(
 ): LinkTable {
   const { timeline, draws } = network;
   const links = new Set<Link>();
-  /** Those of a station: also when its own end is gone and the other one is not. */
+  /** The connections of each endpoint, including those in which only the remote end is still open. */
   const linksAt = new Map<Station, Set<Link>>();
   const ends = new Map<Station, Map<ConnId, { readonly link: Link; readonly end: End }>>();
   network.onChange((station) => {
@@ -152,13 +154,13 @@ export function createLinkTable(
     review(open);
   }
 
-  /** A dial that is still one ends. */
+  /** Fails a connection attempt, unless it has already completed. */
   function fail(link: Link, dialler: End, why: CloseReason): void {
     if (dialler.state !== "dialling") return;
     end(endOf(dialler.station, dialler.conn)?.link ?? link, dialler, why);
   }
 
-  /** One end goes; it hears why, unless its process went. */
+  /** Closes one end and notifies its process. `why` is null if the process has exited. */
   function end(link: Link, gone: End, why: CloseReason | null): void {
     if (gone.state === "ended") return;
     gone.state = "ended";
@@ -194,7 +196,7 @@ export function createLinkTable(
     const travelled = left + delay + slowness + (again ? RETRANSMIT : 0);
     const arrival = Math.max(to.lastArrival, to.station.turns.takenAt(travelled));
     to.lastArrival = arrival;
-    // What is sent to an end that went reaches no process.
+    // Report network faults only if a process exists that could receive the frame.
     const heard = to.state !== "ended" && (to.station.state === "up" || to.station.state === "paused");
     const say = (kind: Mishap["kind"]): void => {
       if (heard) network.mishap({ kind, what: "frame", from: station, to: to.station, bytes });
@@ -211,7 +213,10 @@ export function createLinkTable(
     if (told !== undefined) tell(from, left, told);
   }
 
-  /** These two are apart from `send` because what is planned there would keep its bytes. */
+  /**
+   * Schedules the arrival of a frame. This and `tell` are separate from `send`, so that their closures do not retain
+   * the frame's bytes.
+   */
   function carry(link: Link, to: End, parcel: Parcel, arrival: number): void {
     to.station.turns.at(arrival, () => arrive(link, to, parcel));
   }
@@ -255,7 +260,7 @@ export function createLinkTable(
     }
     const { up } = other(link, to).station;
     const taken = receive(to.station.down, up, timeline.now(), parcel.length + FRAME_HEADER_BYTES);
-    // A process that reads late gets everything in its order, later.
+    // A process that is slow to read still receives every frame in order.
     to.readAt = Math.max(to.readAt, taken, to.station.readsAt);
     if (to.unread === 0 && to.readAt === timeline.now()) return to.station.ear.frame(to.conn, unpack(parcel));
     to.unread += 1;
@@ -269,7 +274,7 @@ export function createLinkTable(
     return network.reaches(other(link, to).station, to.station, to.isJammed ? "large" : "connections");
   }
 
-  /** After a change: finds ends that are mute, ends that learn of the other's end, and sends what was held back. */
+  /** Re-evaluates a connection after a change: starts idle timeouts, propagates closes, and delivers held frames. */
   function review(link: Link): void {
     for (const each of [link.dialler, link.acceptor]) {
       if (each.state !== "open") continue;
@@ -286,7 +291,10 @@ export function createLinkTable(
     }
   }
 
-  /** The other side has ended and can say so: at once by FIN or RST, or by an RST to our next ping. */
+  /**
+   * Notifies `each` that the other end has closed, either immediately (FIN or RST) or by an RST in response to the next
+   * ping.
+   */
   function part(link: Link, each: End, peer: End): void {
     if (each.parting) return;
     each.parting = true;
@@ -307,7 +315,7 @@ export function createLinkTable(
     const stream = draws.next("silence", each.station.name, other(link, each).station.name);
     const check = (): void => {
       if (each.state !== "open" || each.muteSince !== since) return;
-      if (each.station.state === "paused") return timeline.after(BEAT, check); // its timers stand still
+      if (each.station.state === "paused") return timeline.after(BEAT, check); // A paused process does not time out.
       const { station: from } = other(link, each);
       network.mishap({ kind: "silent", what: "frame", from, to: each.station, bytes: new Uint8Array(0) });
       end(link, each, "silent");
@@ -327,7 +335,10 @@ export function createLinkTable(
     });
   }
 
-  /** The ends at `a` of open connections between the two; `*` is every host. */
+  /**
+   * Calls `use` with the end at `a` of each open connection from `a` to `b`, and returns their number. `*` matches any
+   * host.
+   */
   function between(a: string, b: string, use: (link: Link, each: End) => void): number {
     const found = [...links].flatMap((link) =>
       [link.dialler, link.acceptor]
@@ -340,7 +351,7 @@ export function createLinkTable(
 
   return {
     dial(station, conn, address, tls = false) {
-      assert(endOf(station, conn) === undefined, "a connection id is used once");
+      assert(endOf(station, conn) === undefined, "a connection ID is never reused");
       dial(station, conn, address, tls);
     },
     send,

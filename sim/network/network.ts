@@ -1,12 +1,13 @@
 /**
- * The network between hosts: which hosts reach each other, how long it takes, and what gets lost. Datagrams are lost, doubled,
- * late and overtaken; connections (`links.ts`) are slow, refused, cut or half open.
+ * The simulated network: reachability, latency, bandwidth and faults between hosts.
  *
- * A host is a station with an address. Its machine is
- *   off     power is cut: nothing answers
- *   closed  the machine runs and our process does not: connections are refused, resets are sent
- *   up      our process hears
- *   paused  the process stands still: the system takes datagrams and frames for it, and nothing answers
+ * Datagrams can be lost, duplicated, delayed, reordered and corrupted. Connections (`links.ts`) can be slow, refused,
+ * partitioned or half-open. Each host has an endpoint with an address, in one of four states:
+ *
+ *   off     the power is cut, so nothing responds
+ *   closed  the host is running but the process is not, so connections are refused or reset
+ *   up      the process is receiving
+ *   paused  the process is suspended; the operating system buffers its traffic, and nothing responds
  */
 import type { Pages } from "../../adapters/port.ts";
 import { assert } from "../../kernel/assert.ts";
@@ -27,85 +28,95 @@ type PageListener = (server: Station, path: string, body: Uint8Array) => void;
 
 export type StationState = "off" | "closed" | "up" | "paused";
 
-/** What a process hears. Called only while the station is up or paused; a paused process hears later. */
+/**
+ * The callbacks through which a process receives network events. Events for a paused process are delivered after it
+ * resumes.
+ */
 export type Ear = {
   datagram(from: Address, bytes: Uint8Array, seal?: Seal): void;
-  /** A sealed datagram has come that its keys do not open. */
+  /** Called when an encrypted datagram arrives that none of the process's keys can decrypt. */
   unopened?(from: Address): void;
-  /** `offer`: the features that the other side speaks, as its header says them. `proof`: what it has proved. */
+  /**
+   * Called when a connection opens. `offer` is the other side's feature header, and `proof` is its authenticated
+   * identity.
+   */
   opened(conn: ConnId, address: Address, side: ConnSide, offer: string | undefined, proof?: Proof): void;
   frame(conn: ConnId, bytes: Uint8Array): void;
   closed(conn: ConnId, why: CloseReason): void;
-  /** A part of a long frame has come: clients are told. */
+  /** Notifies a client that part of a long frame has arrived. */
   arriving?(conn: ConnId): void;
-  /** `proof`: what the client or server that asks has proved, as a closed cluster wants it. */
+  /** Serves a status page. `proof` is the requester's authenticated identity, which a closed cluster requires. */
   page(path: string, proof?: Proof): Uint8Array | null;
-  /** The same with status codes and relaying; undefined for a process that only has pages. */
+  /** Like `page`, but with status codes and relaying. Returns undefined if the process implements only `page`. */
   http?(path: string, proof?: Proof): HttpAction | undefined;
-  /** What its wall clock shows. */
+  /** Returns the host's wall-clock time. */
   wall(): UnixMs;
 };
 
+/** The attachment of one host to the simulated network. */
 export type Station = {
   readonly name: string;
   readonly address: Address;
-  /** From where its datagrams come: another address of the same machine, where it has several. */
+  /** Source address of outgoing datagrams. It may differ from `address` on a host with several addresses. */
   speaksFrom: Address;
-  /** False for a client: no host can connect to it. */
+  /** True if the host accepts connections, which clients do not. */
   readonly listens: boolean;
   readonly ear: Ear;
   state: StationState;
   readonly up: Lane;
   readonly down: Lane;
   readonly turns: Turns;
-  /** Local ports given to outgoing connections. */
+  /** Number of local ports that have been allocated to outgoing connections. */
   ports: number;
   accepted: number;
-  /** Counts the processes that ended here. */
+  /** Number of processes that have exited on this host. */
   lives: number;
-  /** The features that its process speaks, as its header says them; empty: it sends none. */
+  /** The feature header that the process sends in handshakes, or an empty string for none. */
   offer: string;
   readonly secrets: Secrets;
-  /** Until when its process reads no connection. */
+  /** Time until which the process is stalled and reads from no connection. */
   readsAt: number;
-  /** Counts stations from 0. */
+  /** Zero-based position of this endpoint in the order of attachment. */
   readonly index: number;
-  /** What is drawn for its traffic to others, by their index. */
+  /** Random streams for outgoing datagrams and frames, indexed by destination. */
   readonly datagrams: Row;
   readonly frames: Row;
-  /** Some rule names it. */
+  /** True if some link rule mentions this host by name. */
   ruled: boolean;
-  /** Its traffic to others, by their index, where a rule names one of both; a gap where it was not looked at. */
+  /**
+   * Cache of the effective link rules, indexed by destination. Filled lazily, and only if a rule names one of the two
+   * hosts.
+   */
   readonly pairs: (Pair | undefined)[];
 };
 
-/** The traffic from one host to another under the rules of both. */
+/** The cached effective rule for traffic from one host to another. */
 type Pair = {
   rule: Rule;
-  /** How many rules there were then. */
+  /** Number of rules that existed when this entry was cached. */
   rulesSeen: number;
 };
 
-/** N of `outOf`. */
+/** A probability, expressed as the fraction `hits` / `outOf`. */
 export type Share = { readonly hits: number; readonly outOf: number };
 
-/** How one host's traffic reaches another. Times in microseconds. */
+/** The latency and fault rates for traffic from one host to another. Times are in microseconds. */
 export type Rule = {
   readonly loss: Share;
-  /** For so long after the first loss everything between the two is lost. */
+  /** Duration of a loss burst: after one loss, all datagrams in this direction are lost for this long. */
   readonly burst: number;
   readonly dup: Share;
-  /** Frames in which one bit is another one: what the checksums below let through. */
+  /** Probability of a bit flip in a frame, which models corruption that the TCP checksum misses. */
   readonly flip: Share;
-  /** Datagrams in which one bit is another one. */
+  /** Probability of a bit flip in a datagram. */
   readonly corrupt: Share;
-  /** Datagrams of more bytes vanish without an error. */
+  /** Datagrams larger than this many bytes are dropped silently. */
   readonly mtu: number;
-  /** How late the second copy may be, at most. */
+  /** Maximum extra delay of a duplicated datagram. */
   readonly late: number;
   readonly delayMin: number;
   readonly delayMax: number;
-  /** What takes up to `long` more. */
+  /** Probability of tail latency, which adds a delay of up to `long`. */
   readonly tail: Share;
   readonly long: number;
 };
@@ -125,11 +136,12 @@ export const CALM: Rule = {
 };
 
 export const DATAGRAM_BYTES_MAX = 65_507;
-const HEADER_BYTES = 42; // Ethernet, IP and UDP around a datagram
-const OLD = 60 * SECOND; // a second copy that comes so late is one of another time
-const SEND_QUEUE_MICROS = 200 * MILLISECOND; // a line's queue: what would wait longer is dropped
+const HEADER_BYTES = 42; // Ethernet, IP and UDP headers
+const OLD = 60 * SECOND; // A duplicate that is delayed this long is reported as `dup_old`.
+/** Datagrams that would wait longer than this in the send queue are dropped. */
+const SEND_QUEUE_MICROS = 200 * MILLISECOND;
 
-/** A datagram as another computer on the way sees it. */
+/** A datagram as an eavesdropper on the network sees it. */
 export type Letter = {
   readonly from: Address;
   readonly to: Station;
@@ -137,7 +149,7 @@ export type Letter = {
   readonly sealed: Sealed | undefined;
 };
 
-/** What became of something that was sent, other than that it arrived. */
+/** A fault that affected one datagram or frame. */
 export type Mishap = {
   readonly kind:
     | "cut"
@@ -170,13 +182,16 @@ export type NetworkCounts = {
   bytes: number;
 };
 
-/** What may be cut between two hosts; `large`: what a connection cannot carry in one small packet, and all that is sent behind it. */
+/**
+ * The kinds of traffic that a partition can block. `large` means frames above `SMALL_BYTES`, and all later frames on
+ * their connection.
+ */
 export const TRAFFIC = ["datagrams", "connections", "large"] as const;
 export type Traffic = (typeof TRAFFIC)[number];
-/** Of a packet that passes everywhere. */
+/** Size of the largest packet that fits the MTU of every path. */
 export const SMALL_BYTES = 1_200;
 
-/** Names of hosts; `*` is every host. */
+/** Directed pairs of host names. `*` matches any host. */
 export type Ways = readonly (readonly [from: string, to: string])[];
 
 export type Network = {
@@ -184,51 +199,60 @@ export type Network = {
   readonly draws: Draws;
   attach(name: string, address: Address, listens: boolean, ear: Ear): Station;
   stationAt(address: Address): Station | undefined;
-  /** It is reached at this address, too. */
+  /** Makes an endpoint reachable at an additional address. */
   addAddress(station: Station, address: Address): void;
-  /** How many stations there are. */
+  /** Returns the number of attached endpoints. */
   size(): number;
   setState(station: Station, state: StationState): void;
   send(from: Station, to: Address, bytes: Uint8Array, sealed?: boolean): void;
-  /** Another computer sends a datagram with a made-up sender. */
+  /** Delivers a datagram with a spoofed source address. */
   forge(letter: Letter): void;
-  /** Told of each datagram that is sent, until it returns false. */
+  /** Registers a listener that sees every datagram sent, until it returns false. */
   tap(heard: (letter: Letter) => boolean): void;
   resolve(station: Station, name: string, done: (addresses: readonly Address[]) => void): void;
-  /** What a name means from now on; a host's own name means its address. */
+  /** Sets the addresses that a DNS name resolves to. By default, a host's name resolves to its own address. */
   setName(name: string, addresses: readonly Address[]): void;
   getPage(station: Station, address: Address, path: string, done: PageCallback, tls?: boolean): void;
-  /** `served` is called whenever a server responds to a request with a page. */
+  /** Registers a listener that is called whenever a server responds to a request with a status page. */
   onPage(served: PageListener): void;
-  /** Nothing travels these ways until they are healed, or nothing of this kind. Returns how many were open before. */
+  /**
+   * Blocks all traffic, or one kind of traffic, between these hosts until `heal`. Returns the number of newly blocked
+   * directions.
+   */
   cut(ways: Ways, only?: Traffic): number;
-  /** Returns how many were cut. */
+  /** Ends partitions between these hosts, and returns the number of directions that were blocked. */
   heal(ways: Ways): number;
-  /** Without a kind: what is needed to open a connection. */
+  /** Returns true if traffic of this kind can pass from `a` to `b`. The default kind is `connections`. */
   reaches(a: Station, b: Station, what?: Traffic): boolean;
-  /** Later rules go before earlier ones, field by field. `*` is every host. */
+  /** Adds a link rule, whose fields override those of earlier rules. `*` matches any host. */
   addRule(from: string, to: string, rule: Partial<Rule>): void;
   ruleOf(from: Station, to: Station): Rule;
   delay(rule: Rule, stream: Prng): number;
-  /** Told of a station after its state, or the stations that it reaches, have changed; with null of all of them. */
+  /**
+   * Registers a listener for changes to an endpoint's state or reachability. Null means that any endpoint may be
+   * affected.
+   */
   onChange(heard: (station: Station | null) => void): void;
-  /** Told of each fault as it hits. */
+  /** Registers a listener that is called whenever a fault affects a message. */
   onMishap(heard: (mishap: Mishap) => void): void;
   mishap(mishap: Mishap): void;
   readonly counts: NetworkCounts;
 };
 
-/** `turn`: so often each computer looks what has come, in microseconds; 0: all the time. */
+/**
+ * Creates a network. `turn` is the interval at which hosts poll for input, in microseconds, or 0 for immediate
+ * delivery.
+ */
 export function createNetwork(timeline: Timeline, draws: Draws, turn: number): Network {
   const byAddress = new Map<Address, Station>();
   const byName = new Map<string, Station>();
   const names = new Map<string, readonly Address[]>();
-  /** By what is cut, the hosts that each host does not reach. */
+  /** The active partitions: for each kind of traffic and each source host, the set of blocked destinations. */
   const cuts = new Map<Traffic | "all", Map<string, Set<string>>>();
   const rules: { readonly from: string; readonly to: string; readonly rule: Partial<Rule> }[] = [];
-  /** Between hosts that no rule names. */
+  /** The effective rule between hosts that no rule mentions by name. */
   let common = CALM;
-  /** When a burst of losses from one host to another ends. */
+  /** End time of the current loss burst, for each directed pair of hosts. */
   const bursts = new Map<string, number>();
   const listeners: ((station: Station | null) => void)[] = [];
   const watchers: ((mishap: Mishap) => void)[] = [];
@@ -241,7 +265,10 @@ export function createNetwork(timeline: Timeline, draws: Draws, turn: number): N
     for (const heard of listeners) heard(station);
   }
 
-  /** Of a way between one host and all others only that host's connections are looked at. */
+  /**
+   * Notifies listeners of changed partitions. If each pair names a host, only the connections of those hosts are
+   * re-evaluated.
+   */
   function cutsChanged(ways: Ways): void {
     const ends = new Set<Station | null>();
     for (const [a, b] of ways) ends.add(byName.get(a) ?? byName.get(b) ?? null);
@@ -268,7 +295,7 @@ export function createNetwork(timeline: Timeline, draws: Draws, turn: number): N
     return rule;
   }
 
-  /** `*`: a host that no rule names. */
+  /** Merges all rules that match a pair of hosts. Pass `*` for a host that no rule mentions by name. */
   function findRule(from: string, to: string): Rule {
     let found = CALM;
     for (const each of rules) {
@@ -286,7 +313,7 @@ export function createNetwork(timeline: Timeline, draws: Draws, turn: number): N
     return rule.delayMin + below(stream, rule.delayMax - rule.delayMin + 1);
   }
 
-  /** A loss outside a burst begins one. */
+  /** Returns true if a loss burst is in progress. Otherwise, a lost datagram starts a new burst. */
   function isInBurst(from: Station, to: Station, length: number, lost: boolean): boolean {
     const way = `${from.name} ${to.name}`;
     if (timeline.now() < (bursts.get(way) ?? 0)) return true;
@@ -315,7 +342,11 @@ export function createNetwork(timeline: Timeline, draws: Draws, turn: number): N
     else to.ear.unopened?.(from);
   }
 
-  /** @param isAnonymous  a relay requests the page over plain HTTP, and does not switch to TLS */
+  /**
+   * Requests a status page over HTTP.
+   *
+   * @param isAnonymous true if a relay requests the page in plaintext and will not upgrade to TLS
+   */
   function getPage(
     station: Station,
     address: Address,
@@ -331,7 +362,8 @@ export function createNetwork(timeline: Timeline, draws: Draws, turn: number): N
     const out = delay(ruleOf(station, target), stream);
     const back = delay(ruleOf(target, station), stream);
     const respond = (body: Uint8Array | null, info: ResponseInfo): void => {
-      const date = (Math.floor(target.ear.wall() / 1000) * 1000) as UnixMs; // HTTP has whole seconds
+      // The HTTP Date header has a resolution of one second.
+      const date = (Math.floor(target.ear.wall() / 1000) * 1000) as UnixMs;
       if (body !== null && body.length > SMALL_BYTES && !reaches(target, station, "large")) return timeOut();
       timeline.after(back, () =>
         body === null ? done(null, undefined, info) : done(body.slice(), date, info),
@@ -368,7 +400,7 @@ export function createNetwork(timeline: Timeline, draws: Draws, turn: number): N
     draws,
     counts,
     attach(name, address, listens, ear) {
-      assert(!byAddress.has(address), "an address belongs to one host");
+      assert(!byAddress.has(address), "each address belongs to only one host");
       const station: Station = {
         name,
         address,
@@ -407,7 +439,7 @@ export function createNetwork(timeline: Timeline, draws: Draws, turn: number): N
     tap: (heard) => void taps.push(heard),
     send(from, to, bytes, isSealed = false) {
       if (bytes.length > DATAGRAM_BYTES_MAX) {
-        counts.tooLong += 1; // EMSGSIZE: counted by the sender, as adapters/net/udp.ts does
+        counts.tooLong += 1; // The send fails with EMSGSIZE, which the sender only counts, as in `adapters/net/udp.ts`.
         return;
       }
       counts.sent += 1;
@@ -431,12 +463,14 @@ export function createNetwork(timeline: Timeline, draws: Draws, turn: number): N
         counts.dropped += 1;
         return;
       }
-      // Each draw is made whatever the rule says: changing one chance leaves the others as they were.
+      // Draw random values in a fixed order whatever the rule is, so that changing one probability does not affect the
+      // other outcomes.
       const rule = ruleOf(from, target);
       const lost = chance(stream, rule.loss.hits, rule.loss.outOf);
       const doubled = chance(stream, rule.dup.hits, rule.dup.outOf);
       const first = delay(rule, stream);
-      const isPlain = !doubled && rule.corrupt.hits === 0 && rule.tail.hits === 0; // what would follow counts for nothing
+      // If true, the next three random values would be unused, so we skip drawing them.
+      const isPlain = !doubled && rule.corrupt.hits === 0 && rule.tail.hits === 0;
       const second = isPlain ? 0 : delay(rule, stream) + below(stream, rule.late + 1);
       const damaged = !isPlain && chance(stream, rule.corrupt.hits, rule.corrupt.outOf);
       const bit = isPlain ? 0 : below(stream, Math.max(1, bytes.length * 8));
@@ -525,7 +559,9 @@ export function createNetwork(timeline: Timeline, draws: Draws, turn: number): N
   };
 }
 
-/** A copy: what was sent is never changed, because others may hold it, too. */
+/**
+ * Returns a copy with one bit flipped. Sent bytes are never modified in place, because other receivers may share them.
+ */
 export function withFlippedBit(bytes: Uint8Array, bit: number): Uint8Array {
   const copy = bytes.slice();
   copy[bit >> 3] = (copy[bit >> 3] ?? 0) ^ (1 << (bit & 7));

@@ -1,4 +1,7 @@
-/** The HTTP side of a simulated server: status codes, the machine id header, and the relay of `adapters/page/status-relay.ts`. */
+/**
+ * The HTTP layer of a simulated server: status codes, the machine ID header, and a model of
+ * `adapters/page/status-relay.ts`.
+ */
 import type { Pages } from "../../adapters/port.ts";
 import type { Address, MachineId } from "../../kernel/ids.ts";
 import { pageOf } from "../../kernel/page.ts";
@@ -8,7 +11,7 @@ import type { RelayPlan } from "../../kernel/status.ts";
 import { utf8Encode } from "../../kernel/text.ts";
 import { MILLISECOND, type Timeline } from "../world/timeline.ts";
 
-/** The outcome of routing a request. */
+/** The outcome of routing an HTTP request: respond directly, or relay the request to another server. */
 export type HttpAction =
   | {
       readonly kind: "respond";
@@ -18,7 +21,7 @@ export type HttpAction =
     }
   | { readonly kind: "relay"; readonly plan: RelayPlan };
 
-/** @param proof  the credentials of the requester; absent for a request in plaintext */
+/** Routes an HTTP request. `proof` holds the requester's credentials, and is absent for a plaintext request. */
 export type HttpHandler = (path: string, proof?: Proof) => HttpAction;
 
 type Fetch = (address: Address, path: string, done: Parameters<Pages["get"]>[2]) => void;

@@ -1,38 +1,40 @@
 /**
- * Keys of a cluster without their mathematics: a sealed datagram names its key, its run and its count, and only a station that
- * has the key gets what is inside. A connection proves what both sides have.
+ * Models cluster keys without real cryptography.
+ *
+ * An encrypted ("sealed") datagram carries the ID of its key, the sender's incarnation and a counter, and is delivered
+ * only to endpoints that have the key. A connection authenticates with a key that both sides have.
  */
 import type { Address } from "../../kernel/ids.ts";
 import type { KeyId, Proof, Seal, Security, SecurityMode } from "../../kernel/security.ts";
 import type { PublicKey } from "../../kernel/signature/public-key.ts";
 
-/** What a process has for its proofs. */
+/** The credentials with which a process authenticates. */
 export type Secrets = {
   security: Security;
-  /** Of a client: the public parts of its user's keys. */
+  /** The public keys of the user. Only clients have any. */
   user: readonly PublicKey[];
-  /** Of this process alone. */
+  /** A unique ID of this incarnation of the process. */
   run: string;
-  /** Datagrams that it has sealed. */
+  /** Number of datagrams that the process has encrypted. */
   count: number;
 };
 
-/** A datagram on its way. `isWhole`: no bit of it has changed. */
+/** The encryption envelope of a datagram in flight. `isWhole` is false if the datagram was corrupted. */
 export type Sealed = { readonly seal: Seal; readonly isWhole: boolean };
 
-/** Where a seal was made, for which address, and when, in virtual microseconds. */
+/** The true sender, destination and send time (in virtual microseconds) of an encrypted datagram. */
 export type Origin = {
   readonly host: string;
   readonly address: Address;
   readonly to: Address;
   readonly at: number;
-  /** Of its sender then. */
+  /** The sender's security mode when it sent the datagram. */
   readonly mode: SecurityMode;
 };
 
 const origins = new WeakMap<Seal, Origin>();
 
-/** Undefined for a seal that no process has made. */
+/** Returns the true origin of an encrypted datagram, or undefined if no simulated process created it. */
 export function originOf(seal: Seal): Origin | undefined {
   return origins.get(seal);
 }
@@ -57,8 +59,10 @@ export function opens({ security }: Secrets, { seal, isWhole }: Sealed): boolean
 export type Proofs = { readonly ofDialler?: Proof; readonly ofAcceptor?: Proof };
 
 /**
- * What two sides prove to each other; null when they do not come together. A closed server refuses a connection in plain, and a
- * dialler with a key then tries it with TLS, unless it is new and follows.
+ * Simulates a handshake. Returns the identity that each side proves, or null if the connection is refused.
+ *
+ * A server in closed mode refuses plaintext. A dialler with a key then retries with TLS, unless it is a new server that
+ * is still learning the cluster's mode (`follows`).
  */
 export function proofsOf(
   dialler: Secrets,
@@ -70,7 +74,7 @@ export function proofsOf(
   if (isClient) return mode === "closed" ? { ofDialler: { by: "user", keys: dialler.user } } : {};
   if (!tls && mode !== "closed") return {};
   if (!tls && dialler.security.follows === true) return null;
-  // The acceptor shows the key that is asked for if it has it, and else its first one.
+  // The acceptor presents the requested key if it has that key, and otherwise its first key.
   const [asked] = dialler.security.keys;
   const key = asked !== undefined && keys.includes(asked) ? asked : keys[0];
   if (key === undefined || mode === "open" || !dialler.security.keys.includes(key)) return null;

@@ -1,15 +1,23 @@
 /**
- * How old an image is for a server, where that is certain: it committed the image under its first signature, before any
- * other one was made, and has run without a fault of its disk since.
+ * Tracks the age of each image on each server, for the retention checker.
+ *
+ * The age is certain only if the server committed the image while it had a single signature, and has had no restart or
+ * disk fault since.
  */
 import { type Ledger, placeOf } from "./ledger.ts";
 
 export type Ages = {
-  /** A process begins, or its disk fails: what it knows of former signatures is not certain any more. */
+  /**
+   * Forgets the recorded image ages after a restart or disk fault, because the server may no longer know the earlier
+   * signatures.
+   */
   doubt(host: string, path?: string): void;
-  /** `time` in virtual microseconds. */
+  /** Records that a server committed an image. `time` is in virtual microseconds. */
   committed(host: string, path: string, image: string, time: number): void;
-  /** The first signature, in milliseconds since 1970, if the server has known it since `time`; else null. */
+  /**
+   * Returns the time of the image's first signature (Unix milliseconds) if the server has known it since `time`, or
+   * else null.
+   */
   firstAt(host: string, path: string, image: string, time: number): number | null;
 };
 
@@ -29,7 +37,7 @@ export function createAges(ledger: Ledger): Ages {
     },
     committed(host, path, image, time) {
       const place = placeOf(host, path);
-      if (firsts.get(place)?.image === image) return; // it was repaired, and keeps its age
+      if (firsts.get(place)?.image === image) return; // a repaired image keeps its age
       const [timestamp, other] = signings(path, image);
       if (timestamp === undefined || other !== undefined) firsts.delete(place);
       else firsts.set(place, { image, timestamp, time });
@@ -37,7 +45,7 @@ export function createAges(ledger: Ledger): Ages {
     firstAt(host, path, image, time) {
       const first = firsts.get(placeOf(host, path));
       if (first === undefined || first.image !== image || first.time > time) return null;
-      // An older signature may have come later, and need not be known here.
+      // A signature with an older timestamp may have been uploaded later, and this server may or may not know it.
       return signings(path, image).every((each) => each >= first.timestamp) ? first.timestamp : null;
     },
   };

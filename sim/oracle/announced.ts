@@ -1,6 +1,6 @@
 /**
- * A server announces only blocks that it has: of each image at most as many as its disk has confirmed. And it fetches no block again that
- * its disk has confirmed.
+ * Checks that a server never announces more blocks of an image than it has written to disk, and never downloads a
+ * stored block again.
  */
 import type { DiskRequest, DiskResult } from "../../kernel/storage/request.ts";
 import { toHex } from "../../kernel/text.ts";
@@ -10,19 +10,21 @@ import { Violation } from "./violation.ts";
 
 export type Announced = Judge<"started" | "stepped">;
 
-/** One download: blocks that its disk has confirmed, and those that each follower has been told, by connection. */
+/**
+ * Progress of one download: the number of stored blocks, and the blocks announced to each subscriber, by connection.
+ */
 type Stage = {
   count: number;
   readonly told: Map<number, Set<number>>;
-  /** Files and offsets of the blocks that were written. */
+  /** File and offset of each block that was written. */
   readonly written: Set<string>;
 };
 type Known = {
   readonly requests: Map<number, DiskRequest>;
-  /** By the names of the stages, and the newest of them by path and image. */
+  /** Downloads by stage name. `newest` holds the latest download for each path and image. */
   readonly stages: Map<string, Stage>;
   readonly newest: Map<string, Stage>;
-  /** Path and image that a connection follows, by connection and number. */
+  /** The path and image of each `Follow` subscription, keyed by connection and subscription number. */
   readonly followed: Map<string, string>;
 };
 
@@ -58,12 +60,12 @@ export function createAnnounced(): Announced {
 
 function diskDone(host: string, { stages, newest }: Known, request: DiskRequest, result: DiskResult): void {
   if (!("stage" in request) || request.stage === null) return;
-  // What a failed disk has of it is not known.
+  // After a disk error, we no longer know which blocks the stage contains.
   if (!result.ok) return stages.get(request.stage)?.written.clear();
   if (request.kind === "prepare_stage" && result.value.kind === "stage") {
     const count = bitsIn(result.value.stored);
     const written = stages.get(request.stage)?.written ?? new Set<string>();
-    if (count < written.size) written.clear(); // the stage was made anew, or something of it is damaged
+    if (count < written.size) written.clear(); // the stage was recreated, or part of it is damaged
     const stage: Stage = { count, told: new Map(), written };
     stages.set(request.stage, stage);
     newest.set(`${request.place.path} ${request.image}`, stage);
@@ -96,7 +98,7 @@ function follows({ followed }: Known, conn: number, bytes: Uint8Array): void {
 }
 
 const FOLLOW_BYTES_MAX = 4_096;
-const IMAGE_AT = -64; // behind the path, in hex
+const IMAGE_AT = -64; // a key ends with the image ID, which has 64 hex digits
 
 function announces(host: string, { followed, newest }: Known, conn: number, bytes: Uint8Array): void {
   const frame = bytes.length < FOLLOW_BYTES_MAX ? readFrame(bytes) : null;
@@ -108,7 +110,7 @@ function announces(host: string, { followed, newest }: Known, conn: number, byte
   const told = stage?.told.get(conn) ?? new Set<number>();
   stage?.told.set(conn, told);
   for (const block of blocks) told.add(block);
-  // A server that follows an image hears of its blocks at any path.
+  // A subscriber is notified of an image's blocks regardless of their path, so count the stored blocks at all paths.
   let count = 0;
   for (const [each, { count: own }] of newest)
     if (each.slice(IMAGE_AT) === name.slice(IMAGE_AT)) count += own;

@@ -1,6 +1,8 @@
 /**
- * What a server says of others and of its disk: that a source has sent false bytes, or that a call has failed. An operator then
- * looks for a broken machine, and the server leaves that source or that image alone for a while, so it must be true.
+ * Checks that a server reports corrupt data from a source, or a disk failure, only if such a fault was injected.
+ *
+ * A false report sends the operator looking for a broken machine, and makes the server back off from a healthy source
+ * or image.
  */
 import type { TraceFields } from "../../kernel/log-events.ts";
 import { OLDER_GONE } from "../../kernel/storage/index-difference.ts";
@@ -12,17 +14,18 @@ import { Violation } from "./violation.ts";
 const ACCUSING = ["block_refused", "index_refused"];
 
 /**
- * A server of 0.6.12 ends at an image with a name that is not UTF-8, so other servers never lead it to one, and take none beside
- * it. What a client brings to it is the client's doing.
+ * Checks that servers protect legacy peers from non-UTF-8 file names, which crash 0.6.12. A server must not pass such
+ * an image to a legacy peer, or commit one while it lists such a peer. Images that a client uploads directly to the
+ * legacy server are exempt.
  *
- * @param isBesideOld  whether a server has always listed one of 0.6.12
+ * @param isBesideOld  returns true if the server's peer list has always included a 0.6.12 server
  */
 export function createGuests(ledger: Ledger, isBesideOld: (host: string) => boolean): Judge<"said"> {
   const brought = new Set<string>();
   return {
     said({ host, site: { isOld }, mark, fields }) {
       const path = `${host} ${String(fields["path"])}`;
-      // Also if it refuses the upload, it has asked the client for the index by then.
+      // Even if the server rejects the upload, it has already requested the index from the client.
       if (mark === "upload_accepted" || mark === "upload_refused") brought.add(path);
       if (mark === "download_done" && isBesideOld(host)) {
         const uploads = ledger.uploadsOf(String(fields["path"]), String(fields["image"]));
@@ -42,12 +45,13 @@ export function createGuests(ledger: Ledger, isBesideOld: (host: string) => bool
 }
 
 export type Faults = {
-  /** Some copy was damaged, some message changed, or some server lies. */
+  /** True if a file or message was corrupted, or some server is Byzantine. */
   readonly ofBytes: boolean;
-  /** A call of this server's disk has failed, or its disk has lost something. */
+  /** True if a call to this server's disk has failed, or the disk has lost data. */
   readonly ofDisk: boolean;
 };
 
+/** Fails if a trace event reports corrupt data or a disk failure although no such fault was injected. */
 export function judgeBlame(
   host: string,
   mark: string,
@@ -61,7 +65,7 @@ export function judgeBlame(
       `${host} reported a disk failure in ${what} that was not injected: ${code} ${detail}`,
     );
   }
-  // The older index may have been deleted meanwhile.
+  // An index delta can fail without any fault, because the older index that it is based on may have been deleted.
   const isUnfit = mark === "difference_refused" && !ofDisk && fields["detail"] !== OLDER_GONE;
   if (ofBytes || !(isUnfit || ACCUSING.includes(mark))) return;
   const [holder, path] = [String(fields["holder"]), String(fields["path"])];

@@ -1,4 +1,7 @@
-/** The blocks of what was uploaded, in the order of an index: many are asked for by their numbers. */
+/**
+ * Splits uploaded content into blocks in index order, so that checkers can verify responses to requests by block
+ * number.
+ */
 import type { Content } from "../disk/content.ts";
 import { equalWords } from "../digest/pieces.ts";
 
@@ -6,7 +9,7 @@ const BLOCK_BYTES = 32_768;
 const NOTHING = new Uint8Array(0);
 const known = new WeakMap<Content, readonly Uint8Array[]>();
 
-/** The files of a directory by name, then each directory in it with all that it has. */
+/** Returns the blocks in index order: a directory's files sorted by name, then each subdirectory recursively. */
 export function blocksOf(content: Content): readonly Uint8Array[] {
   const found = known.get(content);
   if (found !== undefined) return found;
@@ -15,11 +18,11 @@ export function blocksOf(content: Content): readonly Uint8Array[] {
   return blocks;
 }
 
-/** What a server reads as the blocks of one image while another one has its place. */
+/** Returns the bytes that a server would read as the blocks of `content` if the tree on disk were `present` instead. */
 export function blocksReadIn(present: Content, content: Content): readonly Uint8Array[] {
   const files = [...content].flatMap(([path, entry]) => {
     if (entry.kind !== "file") return [];
-    // A file comes before all directories beside it.
+    // Prefix each path component so that files sort before their sibling directories.
     const parts = path.split("/").map((name, at, all) => `${at < all.length - 1 ? 1 : 0}${name}`);
     const found = present.get(path);
     return [{ parts, size: entry.bytes.length, bytes: found?.kind === "file" ? found.bytes : NOTHING }];
@@ -38,7 +41,10 @@ function compareParts(a: readonly string[], b: readonly string[]): number {
   return (a[at] ?? "") < (b[at] ?? "") ? -1 : 1;
 }
 
-/** Whether `data` is these blocks, those whose bit is set (the least significant first), one after the other. */
+/**
+ * Returns true if `data` is the concatenation of the requested blocks whose bit is set in `given` (least significant
+ * bit first).
+ */
 export function areBlocks(
   blocks: readonly Uint8Array[],
   numbers: readonly number[],

@@ -1,4 +1,7 @@
-/** What storage programs do to files, call by call. */
+/**
+ * Checks every file-system call of a storage routine: only uploaded bytes are written, published files never change,
+ * and mounted volumes stay untouched.
+ */
 import type { FsCall } from "../../kernel/storage/call.ts";
 import { equalWords } from "../digest/pieces.ts";
 import type { Judge } from "./judge.ts";
@@ -7,22 +10,26 @@ import type { Site, Trees } from "./trees.ts";
 import { Violation } from "./violation.ts";
 
 export type Calls = Judge<"performed"> & {
-  /** A file of an image on this host has other bytes now. */
+  /** Records that a fault has corrupted an image file on this host. */
   damaged(host: string): void;
 };
 
-/** `shared`: the one array that stands for all with these bytes. */
+/** @param shared  interns a byte array, so that equal contents are the same object */
 export function createCalls(ledger: Ledger, trees: Trees, shared: (bytes: Uint8Array) => Uint8Array): Calls {
-  /** Where in an uploaded file bytes were found last: of one block a thousand servers write the same. */
+  /**
+   * Caches the file offset at which each piece last matched an upload, because up to a thousand servers write the same
+   * block.
+   */
   const found = new WeakMap<Uint8Array, number>();
 
   /**
-   * Hosts on which files of images were damaged. A download links such a file, and copies it where it needs other times; the
-   * commit reads it then and refuses it. What becomes visible is judged in any case.
+   * Hosts on which a fault has corrupted image files. A download may link such a file, and copy it if it needs a
+   * different mtime, so these hosts are exempt from the write check. The commit then reads the file and rejects it.
+   * Published trees are still checked.
    */
   const damagedHosts = new Set<string>();
 
-  /** What arrived damaged must not get into an image, nor from there to others. */
+  /** Fails if the written bytes belong to no uploaded file. Data corrupted in transit must never reach an image. */
   function judgeWrite(
     { host, disk, root }: Site,
     { handle, offset, bytes }: Extract<FsCall, { call: "write" }>,
@@ -70,7 +77,10 @@ export function createCalls(ledger: Ledger, trees: Trees, shared: (bytes: Uint8A
   };
 }
 
-/** What a path shows, or has shown, belongs to its readers, and through links to other images: it never changes. */
+/**
+ * Fails if a call modifies a file that is or was published. Readers may have it open, and other images may share it by
+ * hard link.
+ */
 function judgeChange(
   trees: Trees,
   site: Site,
@@ -81,15 +91,16 @@ function judgeChange(
   if (disk.rootOf(handle) !== root) return;
   const inode = disk.inodeOf(handle);
   if (inode === null || !trees.wasShown(host, inode)) return;
-  // The image that it was linked from is deleted: only its new one has it, and gets the mode and times that it has.
+  // The image that the file was linked from is deleted. Only the new image uses the file, so it may set the mode and
+  // times.
   const isAlone = disk.linksOf(handle) === 1;
   if (isAlone && (call === "set_mode" || call === "set_times")) return;
-  // A stage whose commit had begun is synced again: each block is written as it is.
+  // A stage whose commit was interrupted is synced again, which rewrites each block with the same bytes.
   if (isAlone && call === "write" && disk.hasRewritten()) return;
-  // A resumed stage may hold the last link to a file that a fault has modified. No path shows that file any more, and the server
-  // cannot distinguish it from its own partial download.
+  // A resumed stage may hold the last link to a file that a fault has modified. That file is no longer published, and
+  // the server cannot distinguish it from its own partial download.
   if (isAlone && isDamaged && !trees.isShownNow(site, inode)) return;
-  // An image that comes back has later times; no reader finds the trees that have its files as well.
+  // Restoring a retained image updates its mtimes. This is harmless while no published tree shares the file.
   if (call === "set_times" && !trees.isShownNow(site, inode)) return;
   throw new Violation("image_changed", `${host} called ${call} on a file of a published image`);
 }

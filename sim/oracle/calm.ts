@@ -1,6 +1,6 @@
 /**
- * What is promised where nothing goes wrong: a change is told at once and not with the next round, and servers that have
- * the same ask each other for nothing.
+ * Stricter checks for fault-free runs: servers announce a new version immediately instead of in the next gossip round,
+ * and servers with the same contents do not request each other's listings.
  */
 import type { Judge } from "./judge.ts";
 import type { Ledger } from "./ledger.ts";
@@ -8,19 +8,19 @@ import type { Questions } from "./questions.ts";
 import { Violation } from "./violation.ts";
 
 export type Calm = Judge<"said"> & {
-  /** At the end. `servers`: all there are. */
+  /** Runs the checks at the end of a run. `servers` lists every server. */
   judge(servers: readonly string[]): void;
 };
 
 type Spread = { readonly path: string; readonly image: string; readonly begunAt: Map<string, number> };
 
-/** Questions, a verification and a promise on the disk, far from the next round. */
+/** Time allowed for the requests, signature verification and upload record. It is far shorter than a gossip round. */
 const PROMPT_MICROS = 250_000;
-/** Uploads of this time after the first one may come before it. */
+/** Another download that starts this soon after the first one may overtake it, so the latency check is skipped. */
 const ALONE_MICROS = 1_000_000;
 
 export function createCalm(ledger: Ledger, questions: Questions): Calm {
-  /** Of what was uploaded first, while it is the only one. */
+  /** When each server started downloading the first uploaded image. */
   let first: Spread | null = null;
   let isAlone = true;
 

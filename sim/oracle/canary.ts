@@ -1,13 +1,16 @@
-/** A version that some servers try first is on no other server before these have it. */
+/** Checks that no server commits a canary release before all servers in the earlier canary steps have it. */
 import type { Judge } from "./judge.ts";
 import type { Ledger } from "./ledger.ts";
 import type { Trees } from "./trees.ts";
 import { Violation } from "./violation.ts";
 
 export type Canaries = Judge<"said"> & {
-  /** `steps`: servers by name, of an upload. */
+  /** Registers the canary plan of an upload. `steps` lists the server names of each step. */
   expect(upload: number, steps: readonly (readonly string[])[], isFirst: boolean): void;
-  /** A server has heard that a release without a version before has failed, and stays without it. */
+  /**
+   * Returns true if the server learnt that the canary release of a path's first version failed, and so leaves the path
+   * empty.
+   */
   hasLeft(host: string, path: string, image: string): boolean;
   hasAnyLeft(): boolean;
 };
@@ -23,7 +26,7 @@ export function createCanaries(ledger: Ledger, trees: Pick<Trees, "shownAt">): C
     return had.has(`${host} ${path} ${image}`) || ids.some((id) => ledger.signed.get(id)?.image === image);
   }
 
-  /** A server has taken an upload when another one of the same image and moment was there. */
+  /** Returns true if upload `id` was accepted after upload `before`, and both have the same signature timestamp. */
   function isOfSameMoment(id: number, before: number): boolean {
     const order = [...ledger.accepted.keys()];
     const isLater = order.includes(before) && order.indexOf(before) < order.indexOf(id);
@@ -43,7 +46,8 @@ export function createCanaries(ledger: Ledger, trees: Pick<Trees, "shownAt">): C
       if (mark !== "download_done") return;
       had.add(`${host} ${path} ${image}`);
       const uploads = ledger.uploadsOf(path, image);
-      // Uploaded without a plan as well, it is for all; but not by a further signature of the same moment.
+      // If the image was also uploaded without a canary plan, any server may commit it. An extra signature with the
+      // same timestamp does not count.
       const planned = uploads.find(({ id }) => plans.has(id));
       const isForAll = (id: number): boolean =>
         !plans.has(id) && ledger.accepted.has(id) && !isOfSameMoment(id, planned?.id ?? id);

@@ -1,21 +1,21 @@
-/** What clients are told of their uploads, and what they make of it. */
+/** Checks that the result and exit status of each uploading client match the versions that the servers really hold. */
 import type { Report } from "../../kernel/report.ts";
 import { isLess, type Ledger, printIds, type Signed } from "./ledger.ts";
 import type { Site, Trees } from "./trees.ts";
 import { Violation } from "./violation.ts";
 
 export type Clients = {
-  /** `siteOf`: undefined for a server whose reports do not count. */
+  /** Checks a client's upload report. `siteOf` returns undefined for a server whose receipts cannot be trusted. */
   reported(
     upload: number,
     report: Report,
     siteOf: (host: string) => Site | undefined,
-    /** So many servers of these have to hold it, where it ends well. */
+    /** For the upload to succeed, at least `count` of these hosts must hold the image. */
     wanted: { readonly hosts: readonly string[]; readonly count: number },
   ): void;
-  /** The program has ended; `ok`: its status says that all was received. */
+  /** Checks the exit status of a client. `ok` is true if the status indicates success. */
   ended(upload: number, ok: boolean): void;
-  /** Nothing has gone wrong: each client that brought a winner has learnt that all servers have it. */
+  /** Checks, after a fault-free run, that the client of each winning version got a receipt from every server. */
   calmEnds(servers: readonly string[]): void;
 };
 
@@ -26,7 +26,9 @@ export function createClients(
 ): Clients {
   const ends = new Map<number, { readonly ok: boolean; readonly servers: readonly string[] }>();
 
-  /** A server has what its client was told, or something greater; what a fault took from it since is no lie. */
+  /**
+   * Returns true if the server has the upload or a newer version, or has lost it only through a fault or auto-clean.
+   */
   function holds({ host, append, isChanged }: Site, path: string, upload: number): boolean {
     const { ids, spoilt } = trees.shownAt(host, path);
     const [wanted, present] = [ledger.signed.get(upload), ledger.versionOf(ids)];

@@ -1,4 +1,8 @@
-/** Whether all servers hold the calculated winner of each path, or no server can have it any more. */
+/**
+ * Checks convergence: every server must hold the winning version of each path, as computed from the upload ledger.
+ *
+ * A path is exempt if faults have made its winning version unobtainable.
+ */
 import { hasAlikeNames, hasTextNames } from "../disk/content.ts";
 import { SECOND } from "../world/timeline.ts";
 import {
@@ -17,40 +21,49 @@ import type { Retention } from "./retention.ts";
 import type { Site, Trees } from "./trees.ts";
 
 export type Convergence = {
-  /** Null when every site holds what it must; else the first that does not. */
+  /** Describes the first server that is missing a required version, or is null if the cluster has converged. */
   readonly missing: string | null;
-  /** Paths whose winner no server can have any more, by calculation; all of them. */
+  /** All paths that are exempt from the check because their winning version is unobtainable. */
   readonly excused: readonly Excuse[];
-  /** Some winner that no server can have any more, expected or not: it is offered until it is given up. */
+  /**
+   * True if some winning version is unobtainable, whether or not it is required. Servers advertise it until they abort
+   * its download.
+   */
   readonly isOffered: boolean;
 };
 
-/** Why no server can have the winner of a path. */
+/** The reason why no server can obtain the winning version of a path. */
 export type Excuse = {
   readonly path: string;
   readonly why:
-    | "never_whole" // its client went before any server had all of it
-    | "copies_lost" // by faults, and its client went
-    | "below_floor" // something greater was here, and is lost
-    | "outside"; // only servers that lie or are broken for ever may have it
+    | "never_whole" // the client exited before any server had the complete image
+    | "copies_lost" // faults destroyed every copy, and the client has exited
+    | "below_floor" // a newer version raised the server's floor and was then lost
+    | "outside"; // only Byzantine or permanently broken servers may have the image
 };
 
-/** How things stand when they are judged. */
+/** The state of the cluster at the time of a convergence check. */
 export type Circumstances = {
   readonly sites: readonly Site[];
-  /** A client that might still serve an upload is there no more. */
+  /** Returns true if the client of an upload has exited, and so can no longer supply its blocks. */
   readonly gone: (upload: number) => boolean;
-  /** The server has refused the client of an upload, which offers it no more. */
+  /** Returns true if the server rejected the upload, so its client no longer offers the image to that server. */
   readonly hasRefused?: (host: string, upload: number) => boolean;
-  /** A winner that no server can have any more excuses its path, until it is given up: then the next has to be everywhere. */
+  /**
+   * True once servers have had time to abort the downloads of unobtainable versions. The next-newest version must then
+   * be everywhere.
+   */
   readonly abandoned: boolean;
-  /** Some server lies, or is broken for ever: no other server may have what it alone has shown. */
+  /** True if some server is Byzantine or permanently broken, so a version that only it held may be unobtainable. */
   readonly alone: boolean;
-  /** A server of 0.6.12 is a member: an image with a name that is not UTF-8 comes to none. */
+  /** True if the cluster includes a 0.6.12 server, so images with non-UTF-8 file names are not replicated. */
   readonly textOnly?: boolean;
-  /** Files of a version were changed there during its check, or its canary release has failed without a version before. */
+  /**
+   * Returns true if the server excludes an image: its files changed during the check hook, or its canary release failed
+   * as a first version.
+   */
   readonly keepsOut?: (host: string, path: string, image: string) => boolean;
-  /** Virtual microseconds. */
+  /** Current time in virtual microseconds. */
   readonly time: number;
 };
 
@@ -79,7 +92,8 @@ export function judgeConvergence(
     const wanted = here.filter(({ content }) => !sites.some((site) => isRefused(site, content)));
     if (wanted.length === here.length) judgeAt(path, here, sites);
     else {
-      // Servers with a check have the greatest version that it lets in, the others the greatest of all.
+      // Servers with a check hook must hold the newest version that the hook accepts, and other servers the newest
+      // version overall.
       const [checked, others] = [true, false].map((has) =>
         sites.filter(({ hooks }) => (hooks !== null && hooks.check !== null) === has),
       );
@@ -89,7 +103,7 @@ export function judgeConvergence(
   }
   return { missing, excused, isOffered };
 
-  /** @param group  servers that have to agree */
+  /** Checks one path. `group` lists the servers that must agree on it. */
   function judgeAt(path: string, here: readonly Upload[], group: readonly Site[]): void {
     if (group.length === 0) return;
     const isHeld = (id: number): boolean =>
@@ -103,19 +117,21 @@ export function judgeConvergence(
           levels === levelOf(path)
         );
       });
-    // Its client is there, and of no use: some servers have refused it, and the others do not know that their copy is damaged.
+    // The client is running but cannot help: some servers rejected its upload, and the others do not know that their
+    // copy is damaged.
     const isShutOut = (id: number): boolean =>
       sites.some(({ host }) => hasRefused(host, id)) &&
       sites.some(({ host }) => trees.shownAt(host, path).ids.includes(id)) &&
       sites.every(({ host }) => hasRefused(host, id) || trees.shownAt(host, path).ids.includes(id));
-    // The servers that accepted it never had it all, and its client is gone: no server can have it.
-    // Of what came before a winner that is lost itself, the copies were replaced by it.
+    // A version is lost if its client cannot supply it and no server holds an intact copy. This includes older versions
+    // whose copies were replaced by a winner that was then lost.
     const lost = (id: number): boolean =>
       (gone(id) || isShutOut(id)) && (!trees.isSafe(id) || alone || abandoned) && !isHeld(id);
-    // What only others have accepted need not get here.
+    // An upload is required only if one of the checked servers has accepted it.
     const isKnown = (id: number): boolean =>
       sites.some(({ host }) => ledger.accepted.get(id)?.has(host) === true);
-    // From an old copy of its images a server offers none that it has replaced by a newer one since.
+    // A server whose images were restored from a backup does not offer a version that it had already replaced with a
+    // newer one.
     const isOvertaken = (id: number): boolean => {
       const holders = sites.filter(({ host }) => trees.shownAt(host, path).ids.includes(id));
       const version = ledger.signed.get(id) ?? null;
@@ -128,7 +144,7 @@ export function judgeConvergence(
     const winner = ledger.versionOf(ids);
     const winning = ids.filter((id) => sameVersion(ledger.signed.get(id) ?? null, winner));
     isOffered ||= winning.every(lost);
-    // An image that a server has removed by the rules is expected of no server, lost or not.
+    // An image that a server has legitimately removed is not required on any server, whether or not it is lost.
     const wanted = isWanted(path, winner, winning.some(isHeld));
     if (winning.every(lost) && wanted) {
       const isWhole = winning.some((id) => trees.wasWhole(id));
@@ -137,7 +153,7 @@ export function judgeConvergence(
       excused.push({ path, why });
       return;
     }
-    // Only servers that are configured for such paths, and let the winner's key write, have to have it.
+    // Require the winning version only on servers that are configured for this path and that trust its signing key.
     const keys = here.filter(({ id }) => winning.includes(id)).map(({ key }) => key);
     const holders = group.filter(
       (site) =>
@@ -145,11 +161,11 @@ export function judgeConvergence(
         site.levels === levelOf(path) &&
         !(site.folds && here.some(({ id, content }) => winning.includes(id) && hasAlikeNames(content))) &&
         keys.some((each) => site.takes(each, winner?.timestamp ?? 0)) &&
-        // A first image takes the place of nothing, also not of what others have put there.
+        // In append-only mode, an image never replaces anything, not even a directory that another program created.
         !((site.append || site.isChanged) && trees.isBlocked(site, path)) &&
         !isAmongOtherLevels(site, path) &&
         keepsOut?.(site.host, path, winner?.image ?? "") !== true &&
-        (winner?.timestamp ?? 0) <= site.wall() + FUTURE_MS, // before its time no server may take it
+        (winner?.timestamp ?? 0) <= site.wall() + FUTURE_MS, // a server rejects signatures from the future
     );
     const below = new Set<string>();
     for (const site of wanted ? holders : []) {
@@ -159,22 +175,22 @@ export function judgeConvergence(
       else missing ??= lack;
     }
     if (below.size > 0) excused.push({ path, why: "below_floor" });
-    // Append-only conflicts stay, for the operator to resolve.
+    // Conflicts in append-only mode persist until the operator resolves them.
     const held = (wanted ? holders : [])
       .filter((site) => !below.has(site.host) && (!(site.append || site.isChanged) || here.length === 1))
       .map(({ host }) => trees.shownAt(host, path).ids)
-      // A server that had no check for a while has what that refuses.
+      // Skip a server that committed a rejected version while it temporarily had no check hook.
       .filter((ids) => ids.length === 0 || here.some(({ id }) => ids.includes(id)));
     const apart = held.find((each) => !each.some((id) => held[0]?.includes(id)));
-    // What is in the way of the next one stays where it is, too.
+    // A lost version can block the next one, so servers may keep different older versions.
     const stuck = abandoned && here.some(({ id }) => lost(id));
     if (apart !== undefined && !stuck)
       missing ??= `${path} is ${printIds(held[0] ?? [])} on one server and ${printIds(apart)} on another`;
   }
 
   /**
-   * No server has removed the winner, or would: one that has removed or hidden it does not offer it to the others. A keep list brings it
-   * back from a server that holds it.
+   * Returns true unless some server has removed the winning version or would remove it, because such a server does not
+   * offer it to its peers. A keep list restores a removed version if another server still holds it.
    */
   function isWanted(path: string, winner: Signed | null, isHeld: boolean): boolean {
     if (winner === null || sites.every(({ clean }) => clean === null)) return true;
@@ -183,7 +199,10 @@ export function judgeConvergence(
     return !sites.some((site) => isGone(site) || retention.isUnwanted(site, path, winner.image, time));
   }
 
-  /** Images from before `num-levels` was changed are kept, as are promises of them: nothing comes into them, or in their place. */
+  /**
+   * Returns true if an image or pending upload from an earlier `num-levels` setting lies above or below `path`, and so
+   * blocks it.
+   */
   function isAmongOtherLevels(site: Site, path: string): boolean {
     const { host, key, isChanged } = site;
     const others = isChanged ? ledger.pathsBelow(key).filter((each) => each !== path) : [];
@@ -194,7 +213,7 @@ export function judgeConvergence(
     );
   }
 
-  /** A server takes nothing that is smaller than what it has committed there. */
+  /** Returns true if the server has committed a newer version at this path before, and so rejects `winner`. */
   function isBelowFloor(site: Site, path: string, winner: Signed | null): boolean {
     const floor = database.floorAt(site, path);
     return floor !== null && winner !== null && floor.image !== winner.image && isLess(winner, floor);
@@ -210,17 +229,20 @@ export function judgeConvergence(
   }
 }
 
-/** A signature further ahead of a server's clock is refused. */
+/** A server rejects a signature that is further ahead of its clock than this. */
 export const FUTURE_MS = 300_000;
 
-/** Gossip rounds within which everyone holds the winner after the faults ended: the promise of the project. */
+/**
+ * Returns the guaranteed number of gossip rounds within which all servers hold the winning version after the last
+ * fault.
+ */
 export function roundsToConverge(nodes: number, baseDirectories: number): number {
   let log2 = 0;
   while (2 ** log2 < nodes) log2 += 1;
   return 6 + 2 * log2 + Math.ceil(baseDirectories / 10);
 }
 
-/** Microseconds for `bytes` to each of `nodes` servers one after the other, on the slowest line. */
+/** Returns the microseconds needed to send `bytes` to `nodes` servers in sequence over the slowest link. */
 export function transferMicros(bytes: number, nodes: number, bitsPerSecond: number): number {
   return Math.ceil((bytes * 8 * nodes * SECOND) / bitsPerSecond);
 }

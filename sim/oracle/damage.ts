@@ -1,6 +1,6 @@
 /**
- * Damaged images have to be found: by the next turn of reading, and before a client that uploads the same image again
- * hears that the server has it.
+ * Checks that servers detect damaged images: by the next scrub pass, and before they send a receipt to a client that
+ * uploads the same image again.
  */
 import { DEFAULT_LIMITS, type Limits } from "../../kernel/config.ts";
 import { byteString, fromHex } from "../../kernel/text.ts";
@@ -13,15 +13,18 @@ import type { Site, Trees } from "./trees.ts";
 import { Violation } from "./violation.ts";
 
 export type Damage = Judge<"started" | "said" | "stepped"> & {
-  /** A fault has changed files of a server, or its disk. */
+  /** Records that a fault has modified a server's files or replaced its disk. */
   happened(host: string, time: number): void;
-  /** The first image that is damaged and was not found so. `isRegular`: a turn of reading follows the other in seconds. */
+  /**
+   * Returns the path of the first damaged image that the server should have detected. `isRegular` means that scrubs run
+   * every few seconds.
+   */
   unfound(site: Site, isRegular: boolean): string | null;
-  /** Requests that a server needs to read all its images once, each of so many blocks. */
+  /** Returns the number of disk requests that one scrub pass needs on this server, at `blocks` blocks per request. */
   requestsOf(site: Site, blocks: number): number;
 };
 
-/** What comes to a path, or goes: a turn passes over such an image. */
+/** Trace events that show activity at a path. A scrub pass skips an image while its path is busy. */
 const CHANGES: readonly string[] = [
   "upload_accepted",
   "download_started",
@@ -30,33 +33,43 @@ const CHANGES: readonly string[] = [
   "download_superseded",
 ];
 
-/** After these a version may be on the disk that no commit of this process has made. */
+/** After these trace events, the disk may hold a version that the current process did not commit. */
 const BREAKS: readonly string[] = ["download_aborted", "directory_added", "disk_failed"];
-/** A first turn that begins later is not waited for. */
+/** The simulation does not wait for a first scrub pass that starts later than this. */
 const FIRST_TURN_MS_MAX = 12_000;
 
-/** Images of more than `readAtOnceBlocks` may be reported before they are read again. */
+/**
+ * Creates the checker. A server may confirm an image of more than `readAtOnceBlocks` blocks before it has verified it
+ * again.
+ */
 export function createDamage(
   ledger: Ledger,
   trees: Pick<Trees, "shownAt">,
   { readAtOnceBlocks: atOnceBlocks, scrubAfterMs, spareEntriesMin }: Limits = DEFAULT_LIMITS,
 ): Damage {
-  /** By server: when a fault changed a file last, and when it learnt that its last run was cut. */
+  /** By server: the time of the last file corruption, and the time at which the server detected an unclean shutdown. */
   const changedAt = new Map<string, number>();
   const cutAt = new Map<string, number>();
-  /** By place: damage that the present process has found, and when something came there last. */
+  /**
+   * By host and path: the damaged images that the current process has detected, and the time of the last upload
+   * activity.
+   */
   const found = new Set<string>();
   const busyAt = new Map<string, number>();
-  /** By place: the first upload that has had no answer yet. */
+  /** By host and path: the acceptance time of the first upload that has no receipt yet. */
   const acceptedAt = new Map<string, number>();
 
-  /** By server: before this time its first turn has not begun, also if its clock runs fast. By place: the first commit since its start. */
+  /**
+   * By server: the earliest possible start of its first scrub pass, allowing for a fast clock. By host and path: the
+   * first commit since startup.
+   */
   const turnAt = new Map<string, number>();
   const committedAt = new Map<string, number>();
 
   /**
-   * The commit of an image with a spare does not read all of it, so a turn must not pass over it, whatever versions come meanwhile. Judged
-   * where all images are such, for damage that is older than the first turn.
+   * Returns true if the first scrub pass must read this image even if new versions arrive, because a commit that reuses
+   * a spare tree does not verify every file. This applies only if all images use spare trees, and to damage that
+   * precedes the first pass.
    */
   function isOwed({ host, append }: Site, place: string): boolean {
     if (spareEntriesMin > 1 || scrubAfterMs > FIRST_TURN_MS_MAX || append) return false;
@@ -69,13 +82,16 @@ export function createDamage(
     return upload === undefined ? 0 : blocksOf(upload.content).length;
   }
 
-  /** All images together are read at once, in whichever order they are uploaded again. */
+  /** Returns true if all images together are small enough to be verified immediately, in any order of re-upload. */
   function areFew(): boolean {
     const all = [...ledger.uploads.values()].map(({ content }) => blocksOf(content).length);
     return all.reduce((sum, blocks) => sum + blocks, 0) <= atOnceBlocks;
   }
 
-  /** A new version that is made of a spare has the unchanged files of the one before, unread, unless damage was found there. */
+  /**
+   * Returns true if a new version may inherit damage from a spare tree, whose unchanged files are not read unless
+   * damage was detected before.
+   */
   function mayInherit(place: string, path: string, ids: readonly number[]): boolean {
     const upload = ledger.uploadsAt(path).find(({ id }) => ids.includes(id));
     return !found.has(place) && (upload?.content.size ?? 0) + 1 >= spareEntriesMin;
@@ -115,7 +131,8 @@ export function createDamage(
     },
     stepped({ host, event, effects, isHostile }) {
       const answer = event.kind === "disk_done" && event.result.ok ? event.result.value : null;
-      if (answer?.kind === "recovered" && !answer.wasClean) turnAt.delete(host); // its first turn begins at once
+      // After an unclean shutdown, the first scrub pass starts immediately.
+      if (answer?.kind === "recovered" && !answer.wasClean) turnAt.delete(host);
       if (isHostile) return;
       for (const effect of effects) {
         const frame =
@@ -147,7 +164,9 @@ export function createDamage(
   };
 }
 
-/** An array of three members: a notification, whose name has as many letters as `ReceivedImage`. */
+/**
+ * Cheap filter for receipts: matches a three-element CBOR notification whose type name is as long as `ReceivedImage`.
+ */
 function isReceipt(bytes: Uint8Array): boolean {
   return bytes[0] === 0x83 && bytes[1] === 0 && bytes[2] === 0x60 + "ReceivedImage".length;
 }

@@ -1,7 +1,9 @@
 /**
- * What a server keeps of its promises, without a look at how it is written: a file there appears whole under its name,
- * a power cut leaves it as it was or was before, and what was accepted is on the disk until something greater is. What was
- * committed is the floor of its path from then on.
+ * Checks the durability of a server's database directory, independently of how its files are written:
+ *
+ * - A file appears under its name atomically, and a power cut leaves either its old or its new content.
+ * - An accepted upload stays recorded on disk until a newer version replaces it.
+ * - The floor of a path never drops below a committed version.
  */
 import { versionOf } from "../../kernel/catalog/version.ts";
 import type { RootName } from "../../kernel/storage/call.ts";
@@ -14,38 +16,42 @@ import type { Site, Trees } from "./trees.ts";
 import { Violation } from "./violation.ts";
 
 export type Database = Judge<"performed" | "forget" | "copied"> & {
-  /** An accepted upload is durable: the client that was told may rely on it. */
+  /**
+   * Records that a server accepted an upload. The upload record must now be durable, because the client relies on it.
+   */
   promised(host: string, path: string, upload: number): void;
-  /** No source could serve it: it was given up, and its watchers were told. */
+  /** Records that a server aborted a download and notified the waiting clients, so its upload record may disappear. */
   givenUp(host: string, path: string, image: string): void;
-  /** An index goes: `isFetched` says what is on its way. */
+  /** Checks that an index being deleted is no longer needed. `isFetched` returns true for downloads in progress. */
   dropping(site: Site, image: string, isFetched: (path: string, image: string) => boolean): void;
-  /** A server has said so: the floor says it from now on. */
+  /** Records that a server logged a commit. From now on, the floor of the path must not be older than this version. */
   committed(site: Site, path: string, image: string): void;
-  /** What the floor of a path names, the greatest. */
+  /** Returns the newest version that the floor file of a path records. */
   floorAt(site: Site, path: string): Signed | null;
-  /** Images that its files name at a path. */
+  /** Returns the images that the state file, upload record and floor file of a path refer to. */
   recordedAt(site: Site, path: string): readonly string[];
-  /** An image is committed or promised there, whether or not its client has heard of that. */
+  /** Returns true if the path has a committed or pending image, even if its client has not been notified. */
   isPromised(site: Site, path: string): boolean;
-  /** After a power cut, before anything runs. */
+  /** Checks the database after a power cut, before the server restarts. */
   crashed(site: Site): void;
-  /** A start is over: `isFetched` says what goes on. */
+  /** Checks that recovery has resumed every pending upload. `isFetched` returns true for downloads in progress. */
   recovered(site: Site, isFetched: (path: string, image: string) => boolean): void;
 };
 
 type Files = ReadonlyMap<string, TreeEntry>;
-const LOCK = "lock"; // has no bytes, and appears under its name
+const LOCK = "lock"; // the lock file is empty, and is created without a rename
 
 export function createDatabase(ledger: Ledger, trees: Trees, db: RootName): Database {
-  /** Bytes of each file as it was when it got its name, by server and inode. */
+  /** Content of each file at the time it was renamed into place, by server and inode. */
   const whole = new Map<string, Uint8Array>();
-  /** Servers with all their files in `whole`; later files are added when they get a name. */
+  /**
+   * Servers whose existing files are all recorded in `whole`. Later files are added when they are renamed into place.
+   */
   const noted = new Set<string>();
-  /** Files without a name yet that a start would read, by server and inode: writes to them break no rule. */
+  /** Temporary files, by server and inode. Recovery does not read them, so they may be written in place. */
   const hidden = new Set<string>();
   const promises = new Map<string, Set<number>>();
-  /** By place, what its floor has said. */
+  /** The lowest permitted floor, by host and path. */
   const floors = new Map<string, Signed>();
 
   function isNamed(name: string): boolean {
@@ -56,7 +62,9 @@ export function createDatabase(ledger: Ledger, trees: Trees, db: RootName): Data
     for (const [name, entry] of files) if (entry.kind === "file" && isNamed(name)) yield { name, entry };
   }
 
-  /** Uploads of a path whose image a file names: 32 bytes that nothing else has. */
+  /**
+   * Returns the uploads whose image a database file refers to, by searching the file for the unique 32-byte image ID.
+   */
   function namedIn(files: Files, path: string, suffix: string): readonly number[] {
     const file = files.get(`signatures${byteStringOfText(path)}${suffix}`);
     if (file?.kind !== "file") return [];
@@ -70,14 +78,20 @@ export function createDatabase(ledger: Ledger, trees: Trees, db: RootName): Data
       });
   }
 
-  /** The file also names the version before, which comes back if a canary release fails: other servers have that. */
+  /**
+   * Returns true if the state file names this upload only as the rollback target of a canary release. Other servers
+   * hold that version.
+   */
   function isRetreat(files: Files, path: string, id: number): boolean {
     const file = files.get(`signatures${byteStringOfText(path)}.state`);
     const record = file?.kind === "file" ? decodePromise(file.bytes) : null;
     return record?.canary !== undefined && record.state.image !== ledger.signed.get(id)?.image;
   }
 
-  /** The version in a file. An image may have been signed again, and the file has one of these signatures. */
+  /**
+   * Returns the version recorded in a database file. If the image was signed several times, the file holds one of those
+   * signatures.
+   */
   function versionIn(files: Files, path: string, suffix: string): Signed | null {
     const file = files.get(`signatures${byteStringOfText(path)}${suffix}`);
     const record = file?.kind === "file" ? decodePromise(file.bytes) : null;
@@ -134,7 +148,7 @@ export function createDatabase(ledger: Ledger, trees: Trees, db: RootName): Data
       return [".state", ".new.state"].some((suffix) => namedIn(files, path, suffix).length > 0);
     },
     committed({ host }, path, image) {
-      // It may have been signed several times, and be here under any of these.
+      // The image may have been signed several times and committed under any of those signatures, so assume the oldest.
       const versions = ledger.uploadsOf(path, image).flatMap(({ id }) => ledger.signed.get(id) ?? []);
       const place = placeOf(host, path);
       for (const each of versions.slice(0, 1)) {
@@ -176,7 +190,7 @@ export function createDatabase(ledger: Ledger, trees: Trees, db: RootName): Data
       const given = ledger.versionOf(
         [...(here ?? [])].filter((id) => ledger.signed.get(id)?.image === image),
       );
-      // It had replaced smaller uploads; their watchers were told then.
+      // The aborted upload had superseded older uploads, whose clients were notified at that time.
       for (const id of here ?? []) {
         const each = ledger.signed.get(id);
         if (given !== null && each !== undefined && !isLess(given, each)) here?.delete(id);
@@ -186,11 +200,12 @@ export function createDatabase(ledger: Ledger, trees: Trees, db: RootName): Data
       const files = site.disk.tree(db);
       for (const path of ledger.pathsBelow(site.key)) {
         const { ids, spoilt } = trees.shownAt(site.host, path);
-        // What a fault has changed may look like any of its path.
+        // A corrupted tree may match any upload to its path, so ignore it.
         const shown = spoilt ? [] : ids;
-        // A deleted image that no source could bring again is promised by a file alone: the next start asks anew.
+        // If a fault deleted the image and no source could resupply it, only the state file refers to it. The next
+        // start fetches the index again.
         const isGone = ids.length === 0 && trees.hasLost(site.host, path);
-        // An older copy of the images may have come back: the server goes by its state.
+        // The images may have been restored from an older backup, so trust the state file, as the server does.
         const named = namedIn(files, path, ".state").filter((id) => !isRetreat(files, path, id));
         const needed = isGone ? [] : named.length > 0 ? named : shown;
         const isNeeded = needed.some((id) => ledger.signed.get(id)?.image === image);
@@ -224,7 +239,7 @@ export function createDatabase(ledger: Ledger, trees: Trees, db: RootName): Data
     recovered(site, isFetched) {
       const files = site.disk.tree(db);
       for (const path of ledger.pathsBelow(site.key)) {
-        if (levelOf(path) !== site.levels) continue; // not configured any more
+        if (levelOf(path) !== site.levels) continue; // the path does not match the current `num-levels`
         const [wanted, present] = [versionIn(files, path, ".new.state"), versionIn(files, path, ".state")];
         if (wanted === null || (present !== null && !isLess(present, wanted))) continue;
         if (isFetched(path, wanted.image)) continue;

@@ -1,4 +1,7 @@
-/** Which messages 0.6.12 understands, and the feature of each other one: those go only to a side that has offered it. */
+/**
+ * Checks protocol feature negotiation: a message that 0.6.12 does not understand may be sent only to a peer that
+ * offered its feature.
+ */
 import type { Frame } from "./frames.ts";
 import { Violation } from "./violation.ts";
 
@@ -25,16 +28,16 @@ const FEATURE_OF: ReadonlyMap<string, string> = new Map([
   ["GetTimes", "times"],
 ]);
 
-/** Names in the header with which a side of a connection has come. */
+/** Parses the feature names from the header that a peer sent when the connection opened. */
 export function offered(header: string | undefined): readonly string[] {
   return header === undefined ? [] : header.split(/[\s,]+/);
 }
 
-/** Bytes of blocks in one answer, without the feature `long-answers` and with it. */
+/** Maximum block bytes per response, without and with the `long-answers` feature. */
 const BLOCKS_BYTES_MAX = 256 * 1024;
 const LONG_BYTES_MAX = 1024 * 1024;
 
-/** Of a request for blocks: the other side would leave out the rest, which then counts as missing there. */
+/** Fails if a block request exceeds the peer's size limit, because the peer would truncate its response. */
 export function judgeBlocksAsked(host: string, bytes: number, theirs: readonly string[]): void {
   if (bytes > LONG_BYTES_MAX)
     throw new Violation("too_many", `${host} requested ${bytes} bytes of blocks at once`);
@@ -45,7 +48,9 @@ export function judgeBlocksAsked(host: string, bytes: number, theirs: readonly s
     );
 }
 
-/** Members that the feature `index-differences` adds to questions for an index, and to their answers. */
+/**
+ * Fails if an index request or response uses a field of the `index-differences` feature that the peer did not offer.
+ */
 export function judgeIndexMembers(host: string, { type, body }: Frame, theirs: readonly string[]): void {
   if (!type.startsWith("GetIndex") || theirs.includes("index-differences")) return;
   const member = ["sums", "id_only", "difference"].find((name) => body instanceof Map && body.has(name));
@@ -56,7 +61,7 @@ export function judgeIndexMembers(host: string, { type, body }: Frame, theirs: r
     );
 }
 
-/** `theirs`: what the other side of the connection has offered. */
+/** Fails if a message type needs a feature that is not in `theirs`, the features that the peer offered. */
 export function judgeMessage(host: string, type: string, theirs: readonly string[]): void {
   if (OF_0_6_12.has(type)) return;
   const feature = FEATURE_OF.get(type);

@@ -1,10 +1,11 @@
 /**
- * Reads messages as far as they are judged: a CBOR reader of its own, of definite lengths only, which is all that is
- * sent. Bytes are views of what is read.
+ * A minimal CBOR decoder for the checkers, independent of the kernel's decoder.
+ *
+ * It supports only definite lengths, which is all that Ciruela sends. Decoded byte strings are views of the input.
  */
 import { utf8Decode } from "../../kernel/text.ts";
 
-/** Byte strings are Uint8Array, maps are Map; null and undefined are null. */
+/** A decoded CBOR value. Byte strings are `Uint8Array`, maps are `Map`, and both null and undefined are null. */
 export type Plain =
   | null
   | boolean
@@ -17,14 +18,14 @@ export type Plain =
 export type Frame = {
   readonly kind: "notification" | "request" | "response";
   readonly type: string;
-  /** Of a notification 0. */
+  /** Request ID, or 0 for a notification. */
   readonly id: number;
   readonly body: Plain;
 };
 
 const KINDS = ["notification", "request", "response"] as const;
 
-/** Null when it is no message. */
+/** Decodes a protocol frame. Returns null if the bytes are not a valid frame. */
 export function readFrame(bytes: Uint8Array): Frame | null {
   const frame = readPlain(bytes);
   if (!Array.isArray(frame)) return null;
@@ -35,12 +36,12 @@ export function readFrame(bytes: Uint8Array): Frame | null {
   return typeof id === "number" ? { kind, type, id, body: (frame.at(-1) ?? null) as Plain } : null;
 }
 
-/** One member of a map; null when there is none. */
+/** Returns a field of a decoded map, or null if it is absent. */
 export function memberOf(value: Plain, name: string): Plain {
   return value instanceof Map ? ((value as ReadonlyMap<Plain, Plain>).get(name) ?? null) : null;
 }
 
-/** Null when it is not exactly one item. */
+/** Decodes a CBOR value. Returns null unless the bytes hold exactly one item. */
 export function readPlain(bytes: Uint8Array): Plain {
   let at = 0;
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);

@@ -1,4 +1,7 @@
-/** Versions that a server has refused, or given up because another server had trouble with them: only a newer signature brings them back. */
+/**
+ * Checks that a version rejected by the check hook, or aborted after a failed canary release, is committed again only
+ * under a newer signature.
+ */
 import { CHECK_REFUSED } from "../../kernel/hook-report.ts";
 import type { Judge } from "./judge.ts";
 import { placeOf } from "./ledger.ts";
@@ -7,7 +10,9 @@ import { Violation } from "./violation.ts";
 export type Gone = Judge<"said" | "forget">;
 
 export function createGone(): Gone {
-  /** By place and image, when the version was signed that is fetched, or that has gone, in milliseconds since 1970. */
+  /**
+   * Signature timestamps (Unix milliseconds) of the downloading and of the rejected versions, by host, path and image.
+   */
   const fetched = new Map<string, number>();
   const gone = new Map<string, number>();
 
@@ -17,7 +22,7 @@ export function createGone(): Gone {
 
   return {
     said({ host, mark, fields }) {
-      if (mark === "config_changed") return forget(host); // another check, or none
+      if (mark === "config_changed") return forget(host); // the check hook may have been changed or removed
       const version = `${placeOf(host, String(fields["path"]))} ${String(fields["image"])}`;
       if (mark === "download_started") fetched.set(version, Number(fields["timestamp"]));
       const isForGood = [CHECK_REFUSED, "canary_failed"].includes(String(fields["reason"]));

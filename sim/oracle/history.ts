@@ -1,33 +1,33 @@
 /**
- * What a server says of the versions that it keeps: the one before the present version is there, those that were taken back are marked,
- * and a restart changes none of it.
+ * Checks the retained versions that a server reports: the previous version is listed, rolled-back versions are flagged,
+ * and a restart changes nothing.
  */
 import type { Judge } from "./judge.ts";
 import { type Ledger, placeOf } from "./ledger.ts";
 import type { Site, Trees } from "./trees.ts";
 import { Violation } from "./violation.ts";
 
-/** A replaced version on the pages of a server. */
+/** A retained version, as listed on a server's status pages. */
 export type KeptRow = { readonly path: string; readonly image: string; readonly isTakenBack: boolean };
 
 export type Histories = Judge<"shows" | "forget"> & {
-  /** A server has heard that the canary release of a version has failed: whatever replaces that has taken it back. */
+  /** Records that a server learnt of a failed canary release. The next version at that path counts as a rollback. */
   failed(host: string, path: string, image: string): void;
-  /** A process ends, and keeps these; null: its disk is about to change them. */
+  /** Records the retained versions when a process exits. `kept` is null if a disk operation is about to change them. */
   ends(host: string, kept: readonly KeptRow[] | null): void;
-  /** The next one has read its disk. */
+  /** Checks that a restarted server reports the same retained versions as before. */
   recovered(host: string, kept: readonly KeptRow[]): void;
-  /** A server at rest keeps these. */
+  /** Checks the retained versions of a quiescent server. */
   rests(site: Site, kept: readonly KeptRow[]): void;
 };
 
 type Shown = {
   readonly image: string;
-  /** The version that it has replaced, and whether it has taken that back; null: a fault may have been in between. */
+  /** The replaced version and whether it was rolled back, or null if a fault makes that uncertain. */
   readonly before: { readonly image: string; readonly isTakenBack: boolean } | null;
 };
 
-/** @param isDisturbed  a call of this server's disk has failed, or its files are not as it has written them */
+/** @param isDisturbed  returns true if a disk call of the server has failed, or a fault has modified its files */
 export function createHistories(
   ledger: Ledger,
   trees: Pick<Trees, "hasLost">,
@@ -35,10 +35,10 @@ export function createHistories(
 ): Histories {
   const shown = new Map<string, Shown>();
   const ended = new Map<string, string>();
-  /** Places and images whose canary release has failed. */
+  /** Failed canary releases, keyed by host, path and image. */
   const failed = new Set<string>();
 
-  /** When a server has last taken an image under a signature, in milliseconds since 1970. */
+  /** Returns the newest signature timestamp (Unix milliseconds) under which the server accepted an image. */
   function signedAt(host: string, path: string, image: string): number {
     const taken = ledger.uploadsOf(path, image).filter(({ id }) => ledger.accepted.get(id)?.has(host));
     return Math.max(...taken.map(({ id }) => ledger.signed.get(id)?.timestamp ?? 0));
@@ -54,7 +54,8 @@ export function createHistories(
       else if (now === undefined || isCut) shown.set(place, { image, before: null });
       else {
         const isNext = signedAt(host, path, image) === signedAt(host, path, now.image) + 1;
-        // What merely was signed in the next moment, and was not there before, takes nothing back. Signed again since, it may have come so.
+        // A rollback is signed 1 ms after the version that it replaces. That gap is ambiguous if the image was not the
+        // previous version, or has been signed again since.
         const last = Math.max(
           ...ledger.uploadsOf(path, image).map(({ id }) => ledger.signed.get(id)?.timestamp ?? 0),
         );
@@ -69,7 +70,7 @@ export function createHistories(
         ended.set(host, textOf(kept));
         return;
       }
-      // What it has just replaced may not be written down yet.
+      // The most recently replaced version may not be recorded on disk yet.
       for (const [place, { image }] of shown)
         if (place.startsWith(`${host} `)) shown.set(place, { image, before: null });
     },
@@ -89,7 +90,7 @@ export function createHistories(
         const row = kept.find((each) => each.path === path && each.image === before.image);
         const name = `${before.image.slice(0, 8)} of ${path}`;
         const isBad = failed.has(`${place} ${before.image}`);
-        // What was taken back makes room for others.
+        // A rolled-back version may be deleted early to make space for other versions.
         if (row === undefined && !before.isTakenBack && !isBad)
           throw new Violation("wrong_history", `${host} did not retain the previous version, ${name}`);
         if (row !== undefined && row.isTakenBack !== before.isTakenBack && !(row.isTakenBack && isBad))

@@ -1,8 +1,10 @@
 /**
- * Commands of the operator: a check sees each version before programs do, and keeps out what it refuses; the other command runs for
- * each version that stays, and once.
+ * Checks the operator's hooks. The `check` hook sees each complete version before applications do, and a version that
+ * it rejects is never served. The `after` hook runs exactly once for each version that stays current.
  *
- *   due --the command ends--> ended --that is on the disk, or a client is told--> over          of the version that a path shows
+ * State of the `after` hook for the current version of a path:
+ *
+ *   due --hook exits--> ended --result is durable, or a client gets a receipt--> over
  */
 import type { HookRun } from "../../kernel/effect.ts";
 import type { HookEnd } from "../../kernel/hook-report.ts";
@@ -16,49 +18,60 @@ import { insideOf, inUse, type Site, type Trees } from "./trees.ts";
 import { Violation } from "./violation.ts";
 
 export type Hooks = Judge<"shows" | "said" | "started" | "stepped" | "forget"> & {
-  /** A command begins. Returns the bytes of the files that it sees at the top of the directory. */
+  /** Checks a hook that is starting. Returns the contents of the files that it sees in the directory. */
   begins(site: Site, run: HookRun): ReadonlyMap<string, Uint8Array>;
-  /** It has ended by itself, or because its time is over. */
+  /** Records that a hook has exited or timed out. */
   ends(site: Site, run: HookRun, end: HookEnd): void;
-  /** A disk does not show all that it has: what the server misses it may fetch again, as a new version. */
+  /**
+   * Records that a server cannot see all of its disk. It may download the missing images again and rerun their hooks.
+   */
   unseen(host: string): void;
-  /** The operator has given a running server these commands, or none. What it has accepted by then may be treated either way. */
+  /**
+   * Records that the hooks of a running server were reconfigured. Uploads that it has already accepted may use the old
+   * or the new hooks.
+   */
   changed(site: Site): void;
-  /** The command after the swap has to run for the image that a path shows, or still runs. */
+  /** Returns true if the `after` hook is pending or still running for the current image at a path. */
   isDue(host: string, path: string, image: string): boolean;
-  /** A client is told that a server has received its upload. */
+  /** Checks that the `after` hook has finished when a client gets the receipt for its upload. */
   received(site: Site, upload: number): void;
-  /** A server gives up a version because its check has refused it, and will know that after a start, too. */
+  /** Records that the check hook rejected a version. The server must remember this across restarts. */
   refused(host: string, path: string, image: string): void;
-  /** Whether a damaged file has made a check pass a version that it refuses at other servers. */
+  /** Returns true if a damaged file made a check hook accept a version that it rejects on other servers. */
   wasMisled(): boolean;
-  /** Paths for which a server's check keeps out something newer than what is there. */
+  /** Returns the paths at which the check hook has rejected a version that is newer than the current one. */
   keptOut(site: Site): readonly string[];
-  /** The first version that is here and whose command has not ended yet; null when none is left. */
+  /** Describes the first current version whose `after` hook has not finished, or returns null if there is none. */
   unended(sites: readonly Site[]): string | null;
 };
 
 type Mark = Extract<DiskRequest, { kind: "put_mark" }>;
-/** `unknown`: by a fault it may be either. */
+/** The current image at a path and the state of its `after` hook, which is `unknown` if a fault makes it uncertain. */
 type Present = { readonly image: string; readonly after: "due" | "ended" | "over" | "unknown" };
 
-/** @param isDisturbed  a call of this server's disk has failed: what it could not write down it does not know after a start */
+/**
+ * @param isDisturbed returns true if a disk call of the server has failed, so it may have lost hook state across a
+ *   restart
+ */
 export function createHooks(ledger: Ledger, trees: Trees, isDisturbed: (host: string) => boolean): Hooks {
   const present = new Map<string, Present>();
-  /** Places and images for which the command after the swap has ended. */
+  /** Versions whose `after` hook has finished, keyed by host, path and image. */
   const ended = new Set<string>();
-  /** The same where it has not ended well. */
+  /** Versions whose `after` hook has failed, keyed by host, path and image. */
   const failed = new Set<string>();
-  /** By place, where it has failed in the present process: how often its image was signed when it ended. */
+  /**
+   * For each path whose `after` hook failed in the current process, the number of signatures that the image had at that
+   * time.
+   */
   const again = new Map<string, number>();
-  /** By place, the image that its check has refused last, and how often that had been signed. */
+  /** By host and path: the image that the check hook last rejected, and its number of signatures at that time. */
   const refused = new Map<string, { readonly image: string; readonly signings: number }>();
-  /** By server, what it had accepted when its commands were changed. */
+  /** By server: the uploads that it had already accepted when its hooks were reconfigured. */
   const between = new Map<string, Set<number>>();
-  /** Versions that a check has let pass on a damaged disk: it may have read other bytes than those of the image. */
+  /** Versions that passed the check hook on a damaged disk, where the hook may have read corrupted files. */
   const doubted = new Set<string>();
   let wasMisled = false;
-  /** By server, what its disk writes down. */
+  /** Hook state writes in flight, by server and disk operation ID. */
   const writing = new Map<string, Map<number, Mark>>();
 
   function imageOf(ids: readonly number[]): string | null {
@@ -73,7 +86,7 @@ export function createHooks(ledger: Ledger, trees: Trees, isDisturbed: (host: st
   function checkBegins(site: Site, run: HookRun): void {
     const { path } = run.place;
     const before = refused.get(placeOf(site.host, path));
-    // Signed again it is another version, which the server may not have known then.
+    // Signing the image again creates a new version, which may be checked again.
     if (before?.image === run.image && before.signings === 1 && signingsOf(path, run.image) === 1)
       throw new Violation(
         "hook_again",
@@ -87,13 +100,16 @@ export function createHooks(ledger: Ledger, trees: Trees, isDisturbed: (host: st
 
   function afterBegins({ host }: Site, { place: { path }, image }: HookRun): void {
     const now = present.get(placeOf(host, path));
-    // A command that has failed may run again when its version is signed again.
+    // A failed `after` hook may run again if its image is signed again.
     const mayRun = failed.has(`${placeOf(host, path)} ${image}`) && signingsOf(path, image) > 1;
     if (now?.image === image && now.after === "over" && !mayRun)
       throw new Violation("hook_again", `${host} ran the after hook again for ${path}`);
   }
 
-  /** What a command sees has to be the version that it is run for. After the swap a newer one may have come. */
+  /**
+   * Checks that a hook sees the version that it runs for, and returns the files. An `after` hook may also see a newer
+   * version.
+   */
   function look(site: Site, run: HookRun): ReadonlyMap<string, Uint8Array> {
     const { place, stage, image } = run;
     const inside = insideOf(site, place.path);
@@ -158,7 +174,8 @@ export function createHooks(ledger: Ledger, trees: Trees, isDisturbed: (host: st
       const image = imageOf(ids);
       const at = placeOf(host, path);
       const before = present.get(at)?.image;
-      // If a fault has damaged the only file in which two images differ, the tree matches both. It has not been replaced.
+      // If a fault has damaged the only file in which two images differ, the tree matches both, although it has not
+      // been replaced.
       const isUnchanged = ids.some((id) => before !== undefined && ledger.signed.get(id)?.image === before);
       if (hooks === null || isUnchanged) return;
       again.delete(at);
@@ -182,7 +199,7 @@ export function createHooks(ledger: Ledger, trees: Trees, isDisturbed: (host: st
       const now = present.get(placeOf(host, path));
       return now?.image === image && now.after === "due" && !again.has(placeOf(host, path));
     },
-    // Signed again, a version has the command run once more that has failed for it.
+    // Signing an image again makes its failed `after` hook due once more.
     said({ host, site, mark, fields, path, image }) {
       const at = placeOf(host, path);
       if (mark !== "upload_accepted" || present.get(at)?.image !== image || site.isChanged) return;
@@ -232,7 +249,8 @@ export function createHooks(ledger: Ledger, trees: Trees, isDisturbed: (host: st
       if (hooks === null || hooks.after === null || image === undefined || trees.hasLost(host, path)) return;
       const at = placeOf(host, path);
       const now = present.get(at);
-      // Success is reported after it is durable. A failure is reported at once, so that the rollback does not wait for the disk.
+      // Success is reported only once it is durable. A failure is reported immediately, so that the rollback does not
+      // wait for the disk.
       if (
         now?.after === "ended" &&
         !again.has(at) &&
@@ -260,7 +278,7 @@ export function createHooks(ledger: Ledger, trees: Trees, isDisturbed: (host: st
         const { image, signings } = refused.get(placeOf(host, path)) ?? { image: "", signings: 0 };
         const uploads = ledger.uploadsOf(path, image);
         const version = ledger.versionOf(uploads.map(({ id }) => id));
-        // What is there may have been signed again since, and all servers know that without a word in their logs.
+        // The current image may have been signed again since. Servers learn of a new signature without logging it.
         const shown = imageOf(trees.shownAt(host, path).ids) ?? "";
         const present = ledger.uploadsOf(path, shown).map(({ id }) => ledger.signed.get(id));
         const isNewer =
@@ -278,7 +296,10 @@ export function createHooks(ledger: Ledger, trees: Trees, isDisturbed: (host: st
   };
 }
 
-/** Whether the check of a server refuses a directory: by the number in it, as the command does. */
+/**
+ * Returns true if the server's check hook rejects this content. Like the simulated hook, it decides by the file
+ * `number`.
+ */
 export function isRefused({ hooks }: Site, content: Content): boolean {
   const entry = content.get("number");
   if (entry?.kind !== "file" || hooks?.check == null) return false;

@@ -1,6 +1,8 @@
 /**
- * What a judge can be told. A judge has the handlers that it needs, throws `Violation` from any of them, and stands once in the
- * list of `oracle.ts`. Times are virtual microseconds.
+ * The interface of a black-box checker.
+ *
+ * A checker implements the handlers that it needs, may throw `Violation` from any of them, and is registered once in
+ * `oracle.ts`. Handlers are dispatched by name. All times are virtual microseconds.
  */
 import type { Effect } from "../../kernel/effect.ts";
 import type { Event } from "../../kernel/event.ts";
@@ -10,33 +12,36 @@ import type { DiskRequest } from "../../kernel/storage/request.ts";
 import type { Site } from "./trees.ts";
 
 export type Handlers = {
-  /** A process begins. A client has no site. */
+  /** Called when a process starts. `site` is undefined for a client. */
   started(host: string, time: number, site?: Site): void;
-  /** A server or client was told of an event, and wants these effects. */
+  /** Called after a server or client has handled an event and returned its effects. */
   stepped(step: Step): void;
-  /** In the place of `stepped`: a datagram has brought about nothing. */
+  /** Called instead of `stepped` for a datagram that produced no effects. */
   heard(step: Step): void;
-  /** A mark in the log of any server, also of one that lies. */
+  /** Called for each trace event that any server logs, including Byzantine servers. */
   claimed(said: Said): void;
-  /** A mark in the log of a server that does not lie. */
+  /** Called for each trace event that an honest (non-Byzantine) server logs. */
   said(said: Said): void;
-  /** After a call of a storage program. */
+  /** Called after each file-system call of a storage routine. */
   performed(site: Site, call: FsCall, request: DiskRequest["kind"]): void;
-  /** A path shows these uploads from now on. `isCut`: after a power cut, which may bring an older version back. */
+  /**
+   * Called when the tree at a path changes to match the uploads `ids`. `isCut` is true after a power cut, which may
+   * restore an older version.
+   */
   shows(site: Site, path: string, ids: readonly number[], isCut: boolean, time: number): void;
-  /** A server's peer file names these from now on. */
+  /** Called when the addresses in a server's peer file change. */
   listed(host: string, addresses: readonly string[], time: number): void;
-  /** A server's wall clock was set by so many milliseconds. */
+  /** Called when a server's wall clock is stepped by `step` milliseconds. */
   clockSet(host: string, step: number, time: number): void;
-  /** A call of a server's disk failed, by a fault. */
+  /** Called when an injected fault makes a disk call fail. */
   disturbed(host: string): void;
-  /** What a server had and had promised is gone, by a fault: all of it, or what is at one path. */
+  /** Called when a fault destroys a server's images and pending uploads, either all of them or those at `path`. */
   forget(host: string, path?: string): void;
-  /** The disk of `to` is a copy of that of `from` from now on. */
+  /** Called when the disk of server `to` is replaced with a clone of the disk of server `from`. */
   copied(from: string, to: string): void;
 };
 
-/** A judge with these handlers. */
+/** A checker that implements the named handlers. */
 export type Judge<Name extends keyof Handlers> = Pick<Handlers, Name>;
 
 export type Step = {
@@ -45,9 +50,9 @@ export type Step = {
   readonly event: Event;
   readonly effects: readonly Effect[];
   readonly time: number;
-  /** Messages may have been damaged, or come from a server that lies. */
+  /** True if messages may have been corrupted, or may come from a Byzantine server. */
   readonly doubt: boolean;
-  /** This server lies. */
+  /** True if this server is Byzantine. */
   readonly isHostile: boolean;
 };
 
@@ -56,17 +61,17 @@ export type Said = {
   readonly site: Site;
   readonly mark: string;
   readonly fields: TraceFields;
-  /** Three of the fields; empty where the mark has none. */
+  /** `path`, `image` and `reason` are copied from `fields`, and are empty if the trace event does not have them. */
   readonly path: string;
   readonly image: string;
   readonly reason: string;
   readonly time: number;
-  /** The latest signature that counts at this server just now, in milliseconds. */
+  /** The latest signature timestamp that this server currently accepts, in Unix milliseconds. */
   readonly latest: number;
   readonly doubt: boolean;
 };
 
-/** One handler that calls those of all judges, in their order. */
+/** Returns a function that calls the named handler of every checker, in order. */
 export function toAll<Name extends keyof Handlers>(
   judges: readonly Partial<Handlers>[],
   name: Name,

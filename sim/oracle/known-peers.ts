@@ -1,11 +1,17 @@
-/** Compares the pages of peers with the servers that there are. */
+/**
+ * Compares each server's `/peers/` status page with the real cluster membership, and checks that a `num-levels`
+ * mismatch is reported.
+ */
 import { utf8Decode } from "../../kernel/text.ts";
 import type { Cluster } from "../run/cluster.ts";
 import { type Site, Violation } from "./oracle.ts";
 import { type KnownPeer, type Member, wrongIn } from "./views.ts";
 import { SECOND } from "../world/timeline.ts";
 
-/** An address is asked for its machine id every ten seconds at most; two may have changed theirs. */
+/**
+ * Grace period for learning new machine IDs. A server queries an address at most every ten seconds, and two IDs may
+ * have changed.
+ */
 const ASKED = 30 * SECOND;
 
 export function judgeViews(cluster: Cluster, sites: readonly Site[]): void {
@@ -35,10 +41,15 @@ function peersOn(page: Uint8Array): readonly KnownPeer[] {
   return Object.entries(peers).map(([machine, { addr }]) => ({ machine, address: addr }));
 }
 
-/** What other servers have there is nothing for it: its page says so for as long as they name it. */
+/**
+ * Grace period for reporting a `num-levels` mismatch. The problem is listed for as long as peers advertise the
+ * incompatible images.
+ */
 const NAMED = 15 * SECOND;
 
-/** A server with another `num-levels` than those beside it gets none of their images, and has a problem that says so. */
+/**
+ * Checks that a server reports a problem if it gets no images because its `num-levels` differs from that of its peers.
+ */
 export function judgeLevels(cluster: Cluster, sites: readonly Site[]): void {
   const { world, oracle } = cluster;
   const silent = (): Site | undefined =>

@@ -1,35 +1,40 @@
 /**
- * What was uploaded, signed, accepted and reported: the facts that everything is judged by. It knows the content that
- * the script generated, and never reads an index, a signature or a message. The winner is a maximum over what was
- * signed.
+ * The upload ledger: records which uploads were signed, accepted and confirmed. It is the ground truth for all
+ * checkers.
+ *
+ * The ledger knows the content that the script generated, and never parses an index, a signature or a message. The
+ * winning version of a path is the maximum of its signed versions.
  */
 import type { Content } from "../disk/content.ts";
 import type { SigningKey } from "../script/life.ts";
 
-/** One upload of the script, by its place among the uploads. */
+/** An upload in the script. `id` is its position among the script's uploads. */
 export type Upload = {
   readonly id: number;
   readonly path: string;
   readonly content: Content;
   readonly key: SigningKey;
   readonly mode: "append" | "replace";
-  /** The image that it may take the place of, and no other. */
+  /** For a conditional replace, the only image that this upload may replace. */
   readonly old: string | null;
 };
 
-/** What was seen of an upload. `signed` goes before the others. */
+/** An observed step of an upload. `signed` must be recorded before the other kinds. */
 export type Observation =
   | { readonly kind: "signed"; readonly upload: number; readonly timestamp: number; readonly image: string }
-  /** `fresh`: a client was told so just now. */
+  /** A server accepted the upload. `fresh` is true if it has just sent the acceptance response to the client. */
   | {
       readonly kind: "accepted";
       readonly upload: number;
       readonly host: string;
       readonly fresh?: boolean;
-      /** The server has said under which of its signings. */
+      /** True if the server identified the exact signature that it accepted. */
       readonly exact?: boolean;
     }
-  /** `hearsay`: a client heard so, perhaps long after the server said it. */
+  /**
+   * A server confirmed the upload. `hearsay` is true if only the client saw the receipt, possibly long after it was
+   * sent.
+   */
   | {
       readonly kind: "acknowledged";
       readonly upload: number;
@@ -42,46 +47,57 @@ export type Signed = { readonly timestamp: number; readonly image: string };
 export type Ledger = {
   readonly uploads: ReadonlyMap<number, Upload>;
   readonly signed: ReadonlyMap<number, Signed>;
-  /** By upload, the servers that accepted it. */
+  /** The servers that accepted each upload, by upload ID. */
   readonly accepted: ReadonlyMap<number, ReadonlySet<string>>;
   expect(upload: Upload): void;
   note(observation: Observation): void;
-  /** What a server has reported at a path. */
+  /** Returns the uploads that a server has confirmed at a path. */
   reportedAt(host: string, path: string): ReadonlySet<number>;
-  /** What a client hears late of its image at a server may be of an earlier upload, also when that has just accepted its own. */
+  /**
+   * Returns true if the server confirmed the same image for another upload, so a late receipt may belong to that
+   * upload.
+   */
   hasReportedBefore(host: string, upload: number): boolean;
-  /** A server's promise at a path counts no more: what it had is gone, by a fault. */
+  /** Discards a server's receipts for a path, because the confirmed image is gone. */
   releaseReports(host: string, path: string): void;
-  /** Takes back the acceptances of a server; an upload that only this server has accepted counts as not accepted. */
+  /** Discards a server's acceptances. An upload that only this server had accepted then counts as not accepted. */
   releaseAcceptance(host: string): void;
-  /** Paths of the directory with this key. */
+  /** Returns the uploaded paths in the directory with this key. */
   pathsBelow(key: string): readonly string[];
   uploadsAt(path: string): readonly Upload[];
-  /** Uploads of this image at the path, by any key. */
+  /** Returns the uploads of this image to this path, regardless of their signing key. */
   uploadsOf(path: string, image: string): readonly Upload[];
-  /** Whether nothing greater was accepted at its path, and it was. */
+  /** Returns true if the upload was accepted, and no newer version was accepted at its path. */
   isWinner(upload: number): boolean;
-  /** The greatest version of these uploads, of those that a server has accepted, if any was. */
+  /**
+   * Returns the newest version among these uploads. If any of them was accepted by a server, only accepted uploads
+   * count.
+   */
   versionOf(ids: readonly number[]): Signed | null;
 };
 
 const NONE: ReadonlySet<number> = new Set();
 
-/** @param speaks  servers report which uploads they accept, and not only what they have received */
+/** @param speaks  true if servers report the uploads that they accept, and not only those that they have committed */
 export function createLedger(speaks = true): Ledger {
   const uploads = new Map<number, Upload>();
   const signed = new Map<number, Signed>();
   const accepted = new Map<number, Set<string>>();
   const images = new Map<number, string>();
   const reported = new Map<string, Set<number>>();
-  /** The same, of what counts no more too: a packet that said so may still come. */
+  /** Like `reported`, but including discarded receipts, because a packet that carries one may still arrive. */
   const everReported = new Map<string, Set<number>>();
-  /** By server, path and image, reports that count no more: a repeated one does not tell of which of its signings it is. */
+  /**
+   * Discarded receipts, by server, path and image. A repeated receipt does not identify the signature that it confirms.
+   */
   const released = new Set<string>();
   const byPath = new Map<string, Upload[]>();
   const byKey = new Map<string, string[]>();
 
-  /** A server may not say under which of its signings it has begun to fetch an image: an accepted one explains it. */
+  /**
+   * Returns true if another accepted upload has the same image. That explains a download for which the server did not
+   * identify a signature.
+   */
   function isExplained({ id, path }: Upload): boolean {
     const image = signed.get(id)?.image;
     return (byPath.get(path) ?? []).some(
@@ -90,8 +106,9 @@ export function createLedger(speaks = true): Ledger {
   }
 
   /**
-   * A receipt names an image, and not under which of its signings: a late one may be of an earlier upload. It is when the
-   * server has not accepted this one, and when it has had another image since and has not said itself that this one is back.
+   * Returns true if a late receipt belongs to an earlier upload of the same image. A receipt names only the image, not
+   * the signature. It is stale if the server has not accepted this upload, or if the last image that the server
+   * confirmed is a different one.
    */
   function isOldNews(upload: Upload, host: string): boolean {
     if (!hasReportedBefore(upload, host)) return false;
@@ -99,7 +116,7 @@ export function createLedger(speaks = true): Ledger {
     return accepted.get(upload.id)?.has(host) !== true || images.get(last) !== images.get(upload.id);
   }
 
-  /** A server has reported the image of an upload to an earlier one of the same path. */
+  /** Returns true if the server has confirmed this upload's image for another upload to the same path. */
   function hasReportedBefore({ id, path }: Upload, host: string): boolean {
     const image = images.get(id);
     return [...(everReported.get(placeOf(host, path)) ?? [])].some(
@@ -178,7 +195,7 @@ export function createLedger(speaks = true): Ledger {
 
   function versionOf(ids: readonly number[]): Signed | null {
     let greatest: Signed | null = null;
-    // An upload that no server has accepted is on no server, though its content may be.
+    // An upload that no server has accepted cannot be on any server, even if its content is.
     const some = speaks && ids.some((id) => accepted.has(id));
     for (const id of ids) {
       if (some && !accepted.has(id)) continue;
@@ -189,22 +206,22 @@ export function createLedger(speaks = true): Ledger {
   }
 }
 
-/** A path at a server, as the key of a map. */
+/** Returns the map key for a path on a server. */
 export function placeOf(host: string, path: string): string {
   return `${host} ${path}`;
 }
 
-/** Components of a virtual path after its key. */
+/** Returns the number of components in a virtual path, not counting the first (the directory key). */
 export function levelOf(path: string): number {
   return path.split("/").length - 2;
 }
 
-/** The first component of a virtual path. */
+/** Returns the directory key, which is the first component of a virtual path. */
 export function keyOf(path: string): string {
   return path.split("/")[1] ?? "";
 }
 
-/** Greater timestamp, then greater image id: hex orders as its bytes do. */
+/** Orders versions by timestamp, then by image ID. Hex strings sort in the same order as their bytes. */
 export function isLess(a: Signed, b: Signed): boolean {
   return a.timestamp < b.timestamp || (a.timestamp === b.timestamp && a.image < b.image);
 }
@@ -213,7 +230,7 @@ export function sameVersion(a: Signed | null, b: Signed | null): boolean {
   return a?.timestamp === b?.timestamp && a?.image === b?.image;
 }
 
-/** As people read it. */
+/** Formats upload IDs for an error message, for example `#1 or #2`. */
 export function printIds(ids: readonly number[]): string {
   return ids.length === 0 ? "nothing" : `#${ids.join(" or #")}`;
 }

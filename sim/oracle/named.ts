@@ -1,19 +1,26 @@
 /**
- * What a keep list protects, judged by the letters of the file alone: an image stays while its name stands in the file, in any
- * form, and some time longer.
+ * A reference model of the keep list that uses plain text matching instead of the kernel's parser.
+ *
+ * An image is protected while its name appears in the file in any form, and for a grace period afterwards.
  */
 import { SECOND } from "../world/timeline.ts";
 
-/** A file that a server was told of; null when it cannot be read. */
+/** One version of the keep list, as delivered to a server. `text` is null if the file was unreadable. */
 export type ToldList = { readonly time: number; readonly text: string | null };
 
-/** A path on the disk that ends on its way to the images. */
+/** Matches a file-system path that is truncated before it reaches the images. */
 const UNENDED = /^\/srv(\/site)?$/m;
-/** What was named stays two minutes more, by a clock that may be fast; and may stay longer while the list changes. */
+/**
+ * Lower and upper bounds of the two-minute grace period for a delisted image. They allow for a fast clock and for
+ * further list changes.
+ */
 const SURELY = 105 * SECOND;
 const PERHAPS = 160 * SECOND;
 
-/** It has to stay: the latest list names it, or one that was replaced a moment ago. `wasHere`: at a time. */
+/**
+ * Returns true if the image must be retained: the current keep list names it, or a recently replaced list did while the
+ * image existed.
+ */
 export function mustStay(
   lists: readonly ToldList[],
   path: string,
@@ -28,7 +35,7 @@ export function mustStay(
   });
 }
 
-/** It may stay: some list of the last minutes names it. */
+/** Returns true if the image may be retained, because a keep list from the last few minutes names it. */
 export function mayStay(lists: readonly ToldList[], path: string, time: number): boolean {
   const told = lists.filter((list) => list.time <= time);
   const last = told.at(-1);
@@ -37,11 +44,12 @@ export function mayStay(lists: readonly ToldList[], path: string, time: number):
 }
 
 /**
- * What the latest list protects is not known, so nothing may go.
+ * Returns true if the current keep list is unreadable or looks truncated, so the server must not remove any image.
  *
- * @param hadNames  before the first of these lists
- * @param paths  where images are: the last line may be the beginning of one
- * @param surely  not where that line is the whole name of an image: the server may wait then, and need not
+ * @param hadNames  true if the keep list had entries before the first of `lists`
+ * @param paths  the paths of the current images, because the last line may be a truncated name of one
+ * @param surely if true, returns false when the last line is also the complete name of an image, where the server may
+ *   pause but need not
  */
 export function isOpen(
   lists: readonly ToldList[],
@@ -61,12 +69,12 @@ export function isOpen(
   return present.some((name) => name !== cut && name.startsWith(cut));
 }
 
-/** Nothing may go while one of the names in it may be that of an image, or only a part of the line. */
+/** Returns true if the keep list contains `=`, which makes its names ambiguous, so the server may suspend removals. */
 export function isUnclear(lists: readonly ToldList[], time: number): boolean {
   return /=/.test(lists.findLast((list) => list.time <= time)?.text ?? "");
 }
 
-/** Comments name nothing. */
+/** Returns true if the keep list is unreadable or contains only comments and whitespace. */
 export function isEmpty({ text }: ToldList): boolean {
   return text === null || text.replaceAll(/#.*/g, "").trim() === "";
 }

@@ -1,6 +1,9 @@
 /**
- * What must hold, judged by code of its own that shares nothing with what it judges. Each promise has a file below
- * `oracle/`, and its name in `violation.ts`. A new judge is a line of `judges` below; `judge.ts` says what it can be told.
+ * The oracle: creates the black-box checkers and dispatches the events of a run to them.
+ *
+ * The checkers are written independently of the code that they check. Each invariant has its own file, and its code is
+ * listed in `violation.ts`. To add a checker, append it to `judges` below; `judge.ts` defines the events that it can
+ * handle.
  */
 import type { Limits } from "../../kernel/config.ts";
 import type { Effect } from "../../kernel/effect.ts";
@@ -50,102 +53,129 @@ export { Violation, type ViolationCode } from "./violation.ts";
 
 export type OracleOptions = {
   readonly db: RootName;
-  /** Messages, marks and databases are the kernel's, and are judged. */
+  /** True if the servers run Ciruela's kernel, so their messages, trace events and databases can be checked too. */
   readonly speaks: boolean;
-  /** Of a block, 32 bytes in hex. */
+  /** Returns the 32-byte hash of a block, in hex. */
   readonly digest: (bytes: Uint8Array) => string;
-  /** The one array that stands for all with these bytes; not to be changed. */
+  /** Interns a byte array, so that equal contents are the same object. The result must not be modified. */
   readonly shared: (bytes: Uint8Array) => Uint8Array;
-  /** Virtual microseconds. */
+  /** Returns the current time in virtual microseconds. */
   readonly time: () => number;
-  /** Whether a server lies: nothing that it says or serves counts. */
+  /** Returns true if a server is Byzantine. The checkers ignore its reports and the data that it serves. */
   readonly isHostile: (host: string) => boolean;
-  /** Whether a server has always listed one of 0.6.12. */
+  /** Returns true if the server's peer list has always included a 0.6.12 server. */
   readonly isBesideOld: (host: string) => boolean;
-  /** Nothing harms servers or their network: at most clients end early. */
+  /** True if the script has no server or network faults, although clients may exit early. */
   readonly isUnharmed: boolean;
   readonly places: PlaceLimits;
-  /** The bounds of bandwidth of a server. */
+  /** Returns the bandwidth limits of a server. */
   readonly ratesOf: (host: string) => Rates | undefined;
-  /** Of all servers. */
+  /** The kernel limits, which are the same on all servers. */
   readonly limits: Limits;
-  /** Replaced versions of a path that a server keeps; without it, none. */
+  /** Returns the number of replaced versions that a server retains per path. The default is none. */
   readonly versionsOf?: (host: string) => number;
 };
 
-/** When something is said: virtual microseconds, and the latest signature in milliseconds that counts at that server. */
+/**
+ * The time of a trace event (virtual microseconds), and the latest signature timestamp that the server then accepts
+ * (Unix milliseconds).
+ */
 export type Moment = { readonly time: number; readonly latest: number };
 
-/** Everything that judges throws `Violation`. */
+/**
+ * The interface through which the runner drives the checkers. Methods throw `Violation` if an invariant is violated.
+ */
 export type Oracle = Judge<"started" | "clockSet" | "disturbed" | "performed"> & {
   expectUpload(upload: Upload): void;
-  /** These servers try an upload first, step by step. */
+  /** Registers the canary plan of an upload: the servers of each step, in order. */
   expectCanary(upload: number, steps: readonly (readonly string[])[], isFirst: boolean): void;
-  /** Some server stays without a first version whose canary release has failed. */
+  /** Returns true if some server leaves a path empty because the canary release of its first version failed. */
   isHalfReleased(): boolean;
   observe(observation: Observation): void;
-  /** An upload was accepted by a server whose clock allows no signature after `latest`, in milliseconds. */
+  /**
+   * Fails if a server accepted an upload signed later than `latest` (Unix milliseconds), the limit that its clock
+   * allows.
+   */
   expectPresent(upload: number, host: string, latest: number): void;
-  /** Messages may have been damaged on their way from here on, or come from a server that lies. */
+  /** Relaxes the checks from now on, because messages may be corrupted or may come from a Byzantine server. */
   doubt(): void;
-  /** So long until all that is signed is old at these servers, and nothing of it stays for its age. */
+  /** Returns the microseconds until no image is recent enough for auto-clean to retain it on these servers. */
   untilOld(sites: readonly Site[]): number;
-  /** What nothing keeps stays while another image of its path is on its way. */
+  /** Returns true if the removal of an expired image is delayed by a download to the same path. */
   isCleaningHeld(sites: readonly Site[]): boolean;
-  /** A server fetches what its check refuses: where all others have done so, no server gives it, and it is given up later. */
+  /**
+   * Returns true if a server is downloading a version that its check hook rejects. If all peers have rejected it, the
+   * download ends only by timeout.
+   */
   isFetchingRefused(sites: readonly Site[]): boolean;
-  /** All that nothing keeps has had the time to go. */
+  /** Checks that auto-clean has removed every image that no retention rule protects. */
   cleanEnds(sites: readonly Site[]): void;
   stepped(host: string, site: Site | undefined, event: Event, effects: readonly Effect[]): void;
   said(site: Site, mark: string, fields: TraceFields, moment: Moment): void;
-  /** A client to its user, of its upload. */
+  /** Checks a progress or result report that a client prints for its upload. */
   reported(
     upload: number,
     report: Report,
     siteOf: (host: string) => Site | undefined,
-    /** So many servers of these have to hold it, where it ends well. */
+    /** For the upload to succeed, at least `count` of these hosts must hold the image. */
     wanted: { readonly hosts: readonly string[]; readonly count: number },
   ): void;
-  /** A client's program ends, with the status of a success or not. */
+  /** Checks the exit status of a client. `ok` is true if the status indicates success. */
   ended(upload: number, ok: boolean): void;
-  /** A server's peer file names these. */
+  /** Records the addresses in a server's peer file. */
   listed(host: string, addresses: readonly string[]): void;
-  /** A file of a site is not what it was, by a fault: where it is visible now it may be as it is. */
+  /**
+   * Records that a fault has corrupted a file. Trees that currently contain the file may differ from their image there.
+   */
   damaged(site: Site, file: string): void;
-  /** An index of a site is not what it was, by a fault: no server can learn from there what is in its image. */
+  /** Records that a fault has corrupted an index, so peers cannot fetch its image from this server. */
   indexDamaged(site: Site): void;
-  /** A site's disk becomes another one, in which `from` has a copy of its own where it is a server. */
+  /** Records that a server's disk was replaced. `from` names the server that it was cloned from, if any. */
   replaced(site: Site, from: string | null): void;
-  /** Others have put a directory where an image may come: from here on it is never deleted. */
+  /** Records that another program created a directory at an image path. The server must never delete it. */
   put(site: Site, path: string): void;
-  /** What a site had and had promised is gone, by a fault: all of it, or what is at one path. */
+  /** Records that a fault destroyed a server's images and pending uploads, either all of them or those at `path`. */
   forget(site: Site, path?: string): void;
   check(site: Site): void;
   readonly readings: Readings;
   readonly hooks: Hooks;
   readonly histories: Histories;
-  /** After a power cut: the state of signatures may go back to what was reported, and not further. */
+  /** Checks a server after a power cut, which may revert a path, but never to before the last confirmed version. */
   crashed(site: Site): void;
   convergence(circumstances: Circumstances): Convergence;
-  /** The first damaged image that none of these servers has found. `isRegular`: all images are read every few seconds. */
+  /**
+   * Describes the first damaged image that its server should have detected. `isRegular` means that scrubs run every few
+   * seconds.
+   */
   unfoundDamage(sites: readonly Site[], isRegular: boolean): string | null;
-  /** Requests that the busiest of them needs to read all its images once, each of so many blocks. */
+  /**
+   * Returns the number of disk requests that one scrub pass needs on the busiest server, at `blocks` blocks per
+   * request.
+   */
   readingOf(sites: readonly Site[], blocks: number): number;
-  /** From here to the next call all is expected to be quiet. */
+  /** Starts the quiescence check. The servers must stay idle until `restEnds` is called. */
   restBegins(sites: readonly Site[], time: number): void;
   restEnds(end: RestEnd): void;
   /**
-   * What is wrong on the status pages of a server just now; null when nothing is. `keys`: of its directories. `isSteady`: no
-   * name changes on its disk.
+   * Describes the first error on a server's status pages, or returns null if they are correct.
+   *
+   * @param keys  the keys of the server's directories
+   * @param isSteady  true if no disk operation is adding, renaming or removing entries
    */
   wrongPage(site: Site, keys: readonly string[], isSteady: boolean, page: Pages): string | null;
-  /** Whether some of the others have an image in the same directory, at a path that is none for this server. */
+  /**
+   * Returns true if another server has an image in the same directory at a depth that this server's `num-levels` does
+   * not allow.
+   */
   hasImagesOfOtherLevels(site: Site, others: readonly Site[]): boolean;
-  /** Problems that a server's log still has, though its status page has them no more. */
+  /** Returns the problems that have left a server's status page, but are not yet logged as resolved. */
   unendedProblems(host: string, page: readonly string[]): readonly string[];
-  /** All servers agree since a while; `waiting`: uploads whose clients are there and have not ended. */
+  /**
+   * Fails if the client of a winning version is still running well after convergence. `waiting` lists the uploads of
+   * running clients.
+   */
   clientsRest(waiting: readonly number[]): void;
-  /** Nothing has gone wrong: more is promised. `servers`: all there are. */
+  /** Runs the stricter checks at the end of a fault-free run. `servers` lists every server. */
   calmEnds(servers: readonly string[]): void;
 };
 
@@ -207,18 +237,23 @@ export function createOracle(options: OracleOptions): Oracle {
   const silence = createSilence();
   const canaries = createCanaries(ledger, trees);
   let doubt = false;
-  /** A power cut has just changed what paths show. */
+  /** True while the trees are being checked after a power cut. */
   let isCut = false;
-  /** Servers with a disk of which some call has failed. */
+  /** Servers on which a disk call has failed. */
   const disturbed = new Set<string>();
-  /** Versions by place that a server keeps out, since files were changed there during a check. */
+  /**
+   * Versions that a server rejects because their files changed during the check hook, keyed by host, path and image.
+   */
   const changed = new Set<string>();
-  /** Some copy on a disk is not as it was written. */
+  /** True once a fault has corrupted a file on any disk. */
   let isSpoilt = false;
-  /** Servers that could not read a part of their disk at the start, or did not serve the directory then. */
+  /**
+   * Servers whose recovery may be incomplete, because part of the disk was unreadable or the directory was not
+   * configured at startup.
+   */
   const puzzled = new Set<string>();
 
-  /** In the order in which they are told. */
+  /** All checkers, in the order in which they receive events. */
   const judges: readonly Partial<Handlers>[] = [
     {
       started,
@@ -274,10 +309,10 @@ export function createOracle(options: OracleOptions): Oracle {
   function claimed({ host, mark }: Said): void {
     if (mark === "recovered") retention.recovered(host);
     if (mark === "looks_again") hooks.unseen(host);
-    if (mark === "directory_added") ages.doubt(host); // read anew, as at a start
+    if (mark === "directory_added") ages.doubt(host); // the server rescans the directory, as it does at startup
   }
 
-  /** `verdicts.fetchedAt` is still what it was before the mark. */
+  /** Runs before the admission checker, so `verdicts.fetchedAt` still returns the state before this trace event. */
   function beforeVerdicts({ host, site, mark, fields, path, image, time }: Said): void {
     judgeBlame(host, mark, fields, {
       ofBytes: doubt || isSpoilt || traffic.hasSentReplaced(path),
@@ -313,14 +348,14 @@ export function createOracle(options: OracleOptions): Oracle {
       database.dropping(
         site,
         call.name.slice(0, call.name.indexOf(".")),
-        // Reports of a server that lies do not count, also not that it has what it fetched.
+        // The log of a Byzantine server is ignored, so we do not know whether its download has finished.
         (path, image) => !isHostile(site.host) && verdicts.fetchedAt(site.host, path) === image,
       );
     if (changesNames(call) && (changesImages(site, call) || !trees.isCurrent(site.host)))
       trees.review(site, false);
   }
 
-  /** What was at a path is not promised any more. */
+  /** Releases a server from its receipts and pending uploads at a path, after the image was removed. */
   function promisesEnd(host: string, path: string): void {
     ledger.releaseReports(host, path);
     database.forget(host, path);
@@ -394,7 +429,7 @@ export function createOracle(options: OracleOptions): Oracle {
     },
     stepped(host, site, event, effects) {
       if (!speaks) return;
-      // Most events of a cluster at rest.
+      // Take a fast path for datagrams without effects, which make up most events in an idle cluster.
       const tell = event.kind === "datagram" && effects.length === 0 ? heard : stepped;
       tell({ host, site, event, effects, time: clock(), doubt, isHostile: isHostile(host) });
     },
@@ -425,7 +460,7 @@ export function createOracle(options: OracleOptions): Oracle {
     forget,
     replaced(site, from) {
       damage.happened(site.host, clock());
-      if (from !== null) trees.copied(from, site.host); // before they are looked at
+      if (from !== null) trees.copied(from, site.host); // this must precede the check of the cloned trees
       forget(site);
       retention.diskReplaced(site);
       if (from !== null) all("copied")(from, site.host);
@@ -435,11 +470,12 @@ export function createOracle(options: OracleOptions): Oracle {
       isCut = true;
       trees.review(site, true);
       isCut = false;
-      // What a server says after it began to lie is not believed, also that it has given something up.
+      // Skip Byzantine servers, because their logs are ignored and we do not know which uploads they have aborted.
       if (speaks && !isHostile(site.host)) for (const each of inUse(site, ledger)) database.crashed(each);
     },
     convergence(circumstances) {
-      // An image that was signed again changes no name on a disk.
+      // Signing an image again changes nothing in the file tree and so triggers no check. Refresh any stale results
+      // first.
       for (const site of circumstances.sites) if (!trees.isCurrent(site.host)) trees.review(site, false);
       return judgeConvergence(ledger, trees, retention, database, {
         ...circumstances,

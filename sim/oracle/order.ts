@@ -1,6 +1,6 @@
 /**
- * After an absence the newest image comes first: of images that a server hears of by one listing, and of which it has
- * nothing yet, it verifies the one that was signed last before the others.
+ * Checks that a server that is catching up fetches the newest image first: among the new paths in one listing, it
+ * verifies the most recently signed version before the others.
  */
 import { utf8Encode } from "../../kernel/text.ts";
 import { memberOf, type Plain, readFrame, readPlain } from "./frames.ts";
@@ -11,17 +11,20 @@ import { Violation } from "./violation.ts";
 
 export type Order = Judge<"started" | "said" | "stepped">;
 
-/** An image that was new by a listing: `listing` counts those of a server. */
+/** A version that a server first learnt of from a listing. `listing` is the sequence number of that listing. */
 type News = { readonly path: string; readonly timestamp: number; readonly listing: number; isBegun: boolean };
 
-/** 5 minutes: a signature from later than that is not taken yet. */
+/** Slightly less than the five minutes by which a signature may be ahead of a server's clock. */
 const AHEAD_MS = 290_000;
 const LISTING = frameStart(2, "GetBaseDir");
 const QUESTION = frameStart(1, "GetIndex");
 const UPLOADS = [frameStart(1, "ReplaceDir"), frameStart(1, "AppendDir")];
 
 export function createOrder(ledger: Ledger, trees: Pick<Trees, "shownAt">): Order {
-  /** By server, what listings have told it since it started; and paths that something else has led it to. */
+  /**
+   * By server: the new versions in the listings that it has received since startup. `known` holds paths that it learnt
+   * of in other ways.
+   */
   const news = new Map<string, Map<string, News>>();
   const known = new Set<string>();
   let listings = 0;
@@ -43,7 +46,9 @@ export function createOrder(ledger: Ledger, trees: Pick<Trees, "shownAt">): Orde
     }
   }
 
-  /** A listing has names only: its base directory is the only one where such an image was signed then. */
+  /**
+   * Resolves a name in a listing to its full path, if exactly one uploaded path has that name and signature timestamp.
+   */
   function pathOf(key: string, name: string, timestamp: number): string | undefined {
     const [path, other] = ledger
       .pathsBelow(key)
@@ -72,7 +77,7 @@ export function createOrder(ledger: Ledger, trees: Pick<Trees, "shownAt">): Orde
     }
   }
 
-  /** A server accepts or fetches something at a path. */
+  /** Exempts a path from the check if the server accepts or downloads it for a reason other than a listing. */
   function takes(host: string, path: string): void {
     if (news.get(host)?.get(path)?.isBegun !== true) known.add(placeOf(host, path));
   }
@@ -85,7 +90,7 @@ export function createOrder(ledger: Ledger, trees: Pick<Trees, "shownAt">): Orde
       if (mark === "upload_accepted" || mark === "download_started") takes(host, path);
     },
     stepped({ host, site, event, effects, doubt, isHostile }) {
-      // Where images are removed, which of them are wanted depends on the others.
+      // Skip servers with auto-clean, where the decision to download an image depends on the other images.
       if (site?.clean !== null || doubt || isHostile) return;
       if (event.kind === "frame") {
         const { bytes } = event;
@@ -96,11 +101,11 @@ export function createOrder(ledger: Ledger, trees: Pick<Trees, "shownAt">): Orde
           listingCame(site, memberOf(readFrame(bytes)?.body ?? null, "dirs"));
       }
       for (const effect of effects) {
-        // An older version that is verified in the same step is not fetched: it only loses to this one.
+        // An older version that is verified in the same step is not downloaded, because it loses to this version.
         if (effect.kind === "trace" && effect.mark === "download_started")
           takes(host, String(effect.fields["path"]));
         if (effect.kind === "verify") for (const { payload } of effect.checks) verifies(host, payload);
-        // It follows a server that has announced the image.
+        // An index request means that the server is following a peer that announced the image.
         if (effect.kind === "send_frame" && beginsWith(effect.bytes, QUESTION)) {
           const path = memberOf(readFrame(effect.bytes)?.body ?? null, "hint");
           if (typeof path === "string") takes(host, path);
@@ -110,7 +115,7 @@ export function createOrder(ledger: Ledger, trees: Pick<Trees, "shownAt">): Orde
   };
 }
 
-/** An array of four, the kind of the message, and its name. */
+/** Returns the CBOR prefix of a frame: a four-element array header, the message kind and the type name. */
 function frameStart(kind: number, name: string): Uint8Array {
   return Uint8Array.of(0x84, kind, 0x60 + name.length, ...utf8Encode(name));
 }

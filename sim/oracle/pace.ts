@@ -1,13 +1,13 @@
 /**
- * A server with a bound of bandwidth keeps it: in no second of its own clock do blocks and indexes take more than the bound, a burst,
- * and the last one of them.
+ * Checks bandwidth limits: within any second, a server transfers no more block and index data than its limit, plus a
+ * burst allowance and one message.
  */
 import { SECOND } from "../world/timeline.ts";
 import { type Frame, memberOf, readFrame } from "./frames.ts";
 import type { Judge } from "./judge.ts";
 import { Violation } from "./violation.ts";
 
-/** Bytes a second; null: no bound. */
+/** Bandwidth limits in bytes per second. Null means unlimited. */
 export type Rates = { readonly uploadRate: number | null; readonly downloadRate: number | null };
 
 export type Paces = Judge<"started" | "stepped">;
@@ -16,13 +16,13 @@ type Moved = { readonly time: number; readonly bytes: number };
 type Ways = {
   readonly sent: Moved[];
   readonly received: Moved[];
-  /** When each question was sent, by connection and number. */
+  /** Send time of each request, by connection and request ID. */
   readonly asked: Map<string, number>;
 };
 
-/** What may come at once, as a share of what a second may carry; clocks that run fast are in it. */
+/** Burst allowance as a fraction of the per-second limit. It includes a margin for fast clocks. */
 const BURST = 0.45;
-/** An answer after this time is to a question that no server waits for any more. */
+/** Responses later than this are not counted, because the server has stopped waiting for them. */
 const LATE = 3 * SECOND;
 const BULK: readonly string[] = ["GetIndex", "GetIndexAt", "GetBlock", "GetBlocks"];
 

@@ -1,26 +1,30 @@
 /**
- * What the status pages of a server say, compared with what was seen from outside: its disk, its downloads, and its
- * configuration. Pages are read as an operator reads them, at any time.
+ * Compares a server's status pages and metrics with its observed disk, downloads and configuration.
+ *
+ * The pages may be read at any moment, as an operator would read them.
  */
 import { parseRfc3339 } from "../../kernel/rfc3339.ts";
 import type { Metric } from "../../kernel/status.ts";
 
-/** A server as it is, by what the oracle knows of it. */
+/** The real state of a server, as the oracle knows it. */
 export type Truth = {
   readonly host: string;
-  /** By path, the images that its disk may show there; none: nothing is there. */
+  /** By path: the images that the tree on disk matches. The list is empty if there is no tree. */
   readonly shown: ReadonlyMap<string, readonly string[]>;
-  /** By path, the image that it fetches. */
+  /** By path: the image that the server is downloading. */
   readonly fetched: ReadonlyMap<string, string>;
-  /** Nothing changes its disk just now. */
+  /** True if no operation is modifying the server's disk. */
   readonly isSteady: boolean;
-  /** Its directories; null where they have changed, since the disk is looked at before one is served. */
+  /**
+   * The configured directory keys, or null after a configuration change, because a new directory is scanned before it
+   * is served.
+   */
   readonly keys: readonly string[] | null;
 };
 
 export type Pages = (path: string) => unknown;
 
-/** What is wrong with the pages of a server; null when nothing is. */
+/** Describes the first error on a server's status pages, or returns null if they are correct. */
 export function wrongOnPages(truth: Truth, page: Pages): string | null {
   const { host, shown, fetched, isSteady, keys } = truth;
   const downloading = membersIn(page("/downloading/"));
@@ -79,7 +83,7 @@ export function wrongOnPages(truth: Truth, page: Pages): string | null {
   return null;
 }
 
-/** Each download that waits for no other server counts as a path that is behind. */
+/** Checks that `ciruela_paths_behind` counts every download that is not waiting for another server. */
 function wrongBehind(downloading: ReadonlyMap<string, Member>, metrics: readonly Metric[]): string | null {
   const due = [...downloading].filter(
     ([, member]) => (member["waits_for"] as readonly unknown[]).length === 0,
@@ -93,9 +97,9 @@ function wrongBehind(downloading: ReadonlyMap<string, Member>, metrics: readonly
   return null;
 }
 
-/** Each problem has a time, and the page of the cluster has the same one. */
+/** Checks that each problem has a start time, and that the status page and the dashboard agree on it. */
 function wrongSince(status: Member, overview: Member): string | null {
-  if (status["run"] === undefined) return null; // a server of 0.6.12 has no problems
+  if (status["run"] === undefined) return null; // a 0.6.12 server does not report problems
   const rowsOf = (page: Member): readonly Member[] => page["problems"] as readonly Member[];
   const times = new Map(rowsOf(status).map((row) => [row["about"], textIn(row, "since")]));
   const wrong = rowsOf(overview).find(
@@ -104,7 +108,7 @@ function wrongSince(status: Member, overview: Member): string | null {
   return wrong === undefined ? null : `reports no start time for the problem ${String(wrong["about"])}`;
 }
 
-/** The metrics have the time of the newest signature in each directory. */
+/** Checks that the last-change metric of each directory equals the time of its newest signature. */
 function wrongChange(page: Pages, metrics: readonly Metric[]): string | null {
   const newest = new Map<string, number>();
   for (const base of membersIn(page("/base-dirs/")).keys()) {

@@ -1,36 +1,37 @@
 /**
- * What a server fetches at once of what others have told it: a few images of each base directory, so that a new server has some
- * of them soon, and not parts of all.
+ * Checks the limit on concurrent downloads from peers in each base directory.
+ *
+ * The limit lets a new server complete a few images quickly, instead of holding parts of all of them.
  */
 import { MILLISECOND } from "../world/timeline.ts";
 import type { Judge } from "./judge.ts";
 import { Violation } from "./violation.ts";
 
 export type PlaceLimits = {
-  /** Images of one base directory at once. */
+  /** Maximum number of concurrent downloads per base directory. */
   readonly ofBaseMax: number;
-  /** After so many milliseconds without a block a download keeps no place. */
+  /** A download releases its slot after this many milliseconds without receiving a block. */
   readonly idleMs: number;
 };
 
 export type Places = Judge<"started" | "said">;
 
 const ENDS = ["download_done", "download_aborted", "download_superseded"];
-/** Of the time after which a download counts as idle: clocks may be fast. */
+/** Fraction of the idle timeout that the checker relies on, because a server's clock may run fast. */
 const SHARE = 0.9;
-/** A slow disk takes so long for an upload record, in virtual microseconds. */
+/** Time that a slow disk needs to write an upload record, in virtual microseconds. */
 const STORING = 2_000 * MILLISECOND;
 
 export function createPlaces({ ofBaseMax, idleMs }: PlaceLimits): Places {
-  /** By server, when each path was taken from others. */
+  /** By server and path: the time at which a download from peers took its slot. */
   const taken = new Map<string, Map<string, number>>();
   const news = new Set<string>();
   /**
-   * When a path was taken for a download that a newer version has replaced: that version has its place. Null: the upload of a client,
-   * which needs none.
+   * For each superseded download, the time at which it took the slot that the newer version inherits. The value is null
+   * for a client's upload, which needs no slot.
    */
   const replaced = new Map<string, number | null>();
-  /** When the last upload of a client at a path was complete. */
+  /** By host and path: the time at which the last client upload completed. */
   const endedAt = new Map<string, number>();
   const ofHost = (host: string): Map<string, number> => {
     const known = taken.get(host) ?? new Map<string, number>();
@@ -44,11 +45,12 @@ export function createPlaces({ ofBaseMax, idleMs }: PlaceLimits): Places {
       const learnt = `${host} ${path}`;
       const before = paths.get(path);
       if (mark === "download_superseded") replaced.set(learnt, before ?? null);
-      // It may end while the newer version, which was let in for it, is still being stored.
+      // A client's upload may complete while the upload record of the newer version that was admitted to supersede it
+      // is still being written.
       if (mark === "download_done" && before === undefined) endedAt.set(learnt, time);
       if (ENDS.includes(mark)) paths.delete(path);
       if (mark === "upload_learnt") news.add(learnt);
-      // Of an image that is here only a signature may be new.
+      // A version that only adds a signature to an existing image starts no download, and so takes no slot.
       if (mark !== "download_started") return;
       const isLate = time - (endedAt.get(learnt) ?? -Infinity) < STORING;
       const place = replaced.get(learnt) ?? (replaced.has(learnt) || isLate ? null : undefined);

@@ -1,17 +1,17 @@
 /**
- * Problems in the log of a server. The log alone tells an operator what the status page says: a problem stands there once with
- * each of its texts, and again only after its end.
+ * Checks that a server's log agrees with the problems on its status page. Each problem is logged once per distinct
+ * message, and again only after it has been resolved.
  */
 import type { Judge } from "./judge.ts";
 import { Violation } from "./violation.ts";
 
 export type Problems = Judge<"started" | "said"> & {
-  /** Problems of the log that have not ended there, and are on its page no more: it has a while to say so. */
+  /** Returns the problems that have left the status page but are not yet logged as resolved, which may take a while. */
   unended(host: string, page: readonly string[]): readonly string[];
 };
 
 export function createProblems(): Problems {
-  /** By server and what a problem is about, the texts since it began. */
+  /** By server and problem subject: the messages logged since the problem began. */
   const open = new Map<string, Map<string, Set<string>>>();
 
   const ofHost = (host: string): Map<string, Set<string>> => open.get(host) ?? new Map();

@@ -1,6 +1,9 @@
 /**
- * A server asks a peer for a listing because that is another than its own. What it has itself is what it said last; what
- * the peer has is in the packet that made it ask.
+ * Detects redundant listing requests. A server should request a peer's listing only if the peer's digest differs from
+ * its own.
+ *
+ * The server's own digest is the last one that it gossiped. The peer's digest is in the packet that triggered the
+ * request.
  */
 import type { Effect } from "../../kernel/effect.ts";
 import { toHex } from "../../kernel/text.ts";
@@ -8,20 +11,22 @@ import { memberOf, type Plain, readPlain } from "./frames.ts";
 import type { Judge } from "./judge.ts";
 
 export type Questions = Judge<"started" | "stepped"> & {
-  /** What a server said last of a base directory; null when it has said nothing of it lately. */
+  /**
+   * Returns the digest that a server last gossiped for a base directory, or null if its recent packets contain none.
+   */
   lastSaid(host: string, base: string): Said | null;
-  /** The first that was asked for nothing, in words; null when there was none. */
+  /** Describes the first redundant listing request, or returns null if there was none. */
   needless(): string | null;
 };
 
-/** A digest in hex, and when it was said first after another one. */
+/** A digest in hex, and the time at which the server started gossiping it. */
 export type Said = { readonly digest: string; readonly since: number };
 
-/** Packets of a server that are looked at for what it said last. */
+/** Number of recent packets to keep per server when looking up its last digest. */
 const PACKETS_MAX = 64;
 
 export function createQuestions(): Questions {
-  /** What each server has sent, oldest first; to several at once it is one packet. */
+  /** Recent packets of each server, oldest first. A packet sent to several peers is stored once. */
   const said = new Map<string, { readonly bytes: Uint8Array; readonly time: number }[]>();
   let needless: string | null = null;
 
@@ -36,7 +41,7 @@ export function createQuestions(): Questions {
     return last;
   }
 
-  /** `heard`: the packet that made it ask. */
+  /** Checks the listing requests that the received packet `heard` has triggered. */
   function judge(host: string, heard: Uint8Array, effects: readonly Effect[]): void {
     for (const effect of effects) {
       if (effect.kind !== "trace" || effect.mark !== "listing_asked") continue;
@@ -66,7 +71,7 @@ export function createQuestions(): Questions {
   };
 }
 
-/** The digest that a packet says its sender's base directory has, in hex; null when it says none. */
+/** Returns the hex digest that a packet advertises for a base directory, or null if it has none. */
 function digestIn(bytes: Uint8Array, base: string): string | null {
   const message = memberOf(readPlain(bytes), "message");
   const [type, body] = Array.isArray(message) ? (message as readonly Plain[]) : [];

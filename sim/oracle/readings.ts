@@ -1,4 +1,7 @@
-/** What clients have read: one uploaded image, whole, that a server had while they read it. */
+/**
+ * Checks the results of client reads and surveys. A read must return data from one uploaded image that some server held
+ * during the read.
+ */
 import type { Reading, ReadingCode } from "../../kernel/client/reader.ts";
 import type { Address } from "../../kernel/ids.ts";
 import type { Surveyed } from "../../kernel/client/survey.ts";
@@ -14,15 +17,21 @@ import { differenceOf, type Site, type Trees } from "./trees.ts";
 import { Violation } from "./violation.ts";
 
 export type Readings = {
-  /** A path shows these uploads from now on. */
+  /** Records that the tree at a path now matches the uploads `ids`. */
   shows(host: string, path: string, ids: readonly number[], time: number): void;
-  /** A server has an image at a path, all of it as it was uploaded, and had one a while before. */
+  /**
+   * Returns true if the server has an intact image at the path, and has had an image there since shortly before
+   * `since`.
+   */
   isWhole(site: Site, path: string, since: number): boolean;
-  /** The same, and each upload that it may show has what is wanted. */
+  /** Like `isWhole`, but also requires every upload that matches the tree to satisfy `isWanted`. */
   has(site: Site, path: string, since: number, isWanted: (content: Content) => boolean): boolean;
-  /** What was uploaded as an image; null when no client has. */
+  /** Returns the uploaded content of an image, or null if no client uploaded it. */
   contentOf(path: string, image: string): Content | null;
-  /** A client that has asked a server what is there has signed. `counts`: whether it has to believe a time. */
+  /**
+   * Checks that a client that queried the server first signed later than the current version. `counts` selects the
+   * timestamps that it must respect.
+   */
   signed(
     client: string,
     site: Site,
@@ -31,13 +40,13 @@ export type Readings = {
     time: number,
     counts: (time: number) => boolean,
   ): void;
-  /** A client has uploaded it there, or has begun to. */
+  /** Returns true if a client has uploaded this image to the path, or has started to. */
   isKnown(path: string, image: string): boolean;
-  /** Virtual paths of base directories in which a server has images. */
+  /** Returns the virtual paths of the base directories in which a server has images. */
   basesOf(host: string): readonly string[];
-  /** A client has ended well, or because the image has no such file. */
+  /** Checks the result of a read that succeeded, or that failed because the image has no such file. */
   read(read: Read, reading: Outcome): void;
-  /** A client has asked which servers have an image. */
+  /** Checks the result of a client's survey of which servers have an image. */
   surveyed(survey: Survey, machines: readonly Surveyed[]): void;
 };
 
@@ -47,42 +56,47 @@ export type Outcome = Whole | Extract<Reading, { ok: false }>;
 export type Read = {
   readonly client: string;
   readonly verb: ReadVerb;
-  /** When it began. */
+  /** Start time of the read. */
   readonly since: number;
-  /** Of a client that wants all of the image: what it has on its disk. */
+  /** For a read of the whole image, the copy on the client's disk. */
   readonly copy: Subtree | null;
-  /** Some server may have sent it an older version: only signatures bind what it reads. */
+  /** True if a Byzantine server may have sent an older version, so the result is constrained only by signatures. */
   readonly isLiedTo: boolean;
 };
 
 export type Survey = Pick<Read, "client" | "verb" | "since"> & {
-  /** Servers that have had an image there all the while, and no fault. */
+  /** Servers that had an image at the path, and no fault, throughout the survey. */
   readonly steady: ReadonlySet<string>;
-  /** Healthy servers that the client can reach only through a steady one. */
+  /** Healthy servers that the client can reach only by relaying through a server in `steady`. */
   readonly behindRelay: readonly string[];
   readonly hostOf: (address: Address) => string | null;
 };
 
-/** What the image says, and no other server can help. */
+/** Read errors that follow from the image's content, so trying another server cannot help. */
 export const OF_THE_IMAGE: readonly ReadingCode[] = [
   "no_such_file",
   "is_a_directory",
   "not_a_directory",
   "is_a_link",
 ];
-/** A server learns from its disk a moment later that it has another version. */
+/**
+ * A server may keep serving a replaced version for this long, because it learns of the change from its disk with a
+ * delay.
+ */
 const LATE = 10 * SECOND;
 const KNOWN = SECOND;
-/** So long before it signs, a client may have asked. */
+/** Maximum time between a client's query of the current version and its signature. */
 const ASKED = SECOND;
 
 export function createReadings(ledger: Ledger, trees: Trees): Readings {
-  /** By place, what is shown there now; and by path and image, until when some server had it. */
+  /**
+   * By host and path: the uploads currently served. By path and image: the last time at which a server held that image.
+   */
   const shown = new Map<string, readonly number[]>();
   const until = new Map<string, number>();
-  /** By place, since when something is shown there without a gap. */
+  /** By host and path: the time since which an image has been served without interruption. */
   const begun = new Map<string, number>();
-  /** By place, when it came to show what it shows. */
+  /** By host and path: the time of the last version change. */
   const changed = new Map<string, number>();
   const isSettled = (host: string, path: string, time: number): boolean =>
     (changed.get(placeOf(host, path)) ?? Infinity) <= time - KNOWN;
@@ -148,7 +162,7 @@ export function createReadings(ledger: Ledger, trees: Trees): Readings {
       for (const { address, machine, answered, features, holdings, versions, relayedBy } of machines) {
         const host = hostOf(address) ?? address;
         const about = `the survey of ${client} reports ${host}`;
-        // An old server with two addresses does not say that they are of one machine.
+        // A 0.6.12 server reports no machine ID, so one with two addresses may appear twice.
         const isKnown = machine !== null || features.length > 0 || !answered;
         if (known.has(host) && isKnown) throw new Violation("wrong_survey", `${about} twice`);
         named.add(host);
@@ -235,7 +249,7 @@ function wrongIn(
   return isSame ? null : `${wanted.file} has the wrong content`;
 }
 
-/** Why nothing can be read there; null when it can. */
+/** Returns the error code expected when reading `file` from this content, or null if the read should succeed. */
 function codeOf(content: Content, file: string): string | null {
   const name = byteStringOfText(file);
   const own = content.get(name);

@@ -1,6 +1,8 @@
 /**
- * Equal blocks of an image travel once: in one step a server never requests the same bytes for two places of an image, nor twice on
- * one connection. It may request one place from several peers, to find out whether any of them has a missing block.
+ * Checks that identical blocks of an image are downloaded once.
+ *
+ * Within one step, a server must not request the same bytes for two positions in an image, or twice on one connection.
+ * It may request one position from several peers, to find out whether any of them has a missing block.
  */
 import { toHex } from "../../kernel/text.ts";
 import { blocksOf } from "./blocks.ts";
@@ -14,7 +16,7 @@ export type SentFrame = { readonly conn: number; readonly frame: Frame };
 type RequestedBlock = { readonly content: string | Uint8Array; readonly place: string | number };
 type Requests = { readonly place: RequestedBlock["place"]; readonly conns: Set<number> };
 
-/** @param shared  the one array that stands for all with these bytes */
+/** @param shared  interns a byte array, so that equal contents are the same object */
 export function judgeRepeats(
   host: string,
   frames: readonly SentFrame[],

@@ -1,6 +1,6 @@
 /**
- * Servers that agree are at rest: they ask each other for nothing, send what a round takes, and keep nothing that was
- * only on the way.
+ * Checks that a converged cluster is quiescent: servers request nothing from each other, send only routine gossip, and
+ * leave no temporary files.
  */
 import type { RootName } from "../../kernel/storage/call.ts";
 import { holdsForeign } from "../disk/foreign.ts";
@@ -15,7 +15,7 @@ import { keptTrees } from "./versions.ts";
 import { Violation } from "./violation.ts";
 
 export type Rest = Judge<"started" | "claimed" | "disturbed"> & {
-  /** From here on all is expected to be quiet. */
+  /** Starts the period during which the servers must be idle. */
   begin(sites: readonly Site[], time: number): void;
   end(end: RestEnd): void;
 };
@@ -23,26 +23,32 @@ export type Rest = Judge<"started" | "claimed" | "disturbed"> & {
 export type RestEnd = {
   readonly sites: readonly Site[];
   readonly time: number;
-  /** Between two rounds of gossip, in virtual microseconds; and peers that each tells its news in one. */
+  /** The gossip interval in virtual microseconds, and the number of peers that a server gossips to in each round. */
   readonly round: number;
   readonly fanout: number;
-  /** Servers that there were at any time: one that is in a peer file and never answers gets packets in every round. */
+  /** Number of servers that ever existed. A listed server that never responds is sent a packet in every round. */
   readonly servers: number;
-  /** Paths that some client waits for: it is told by packets of its own, each with an answer. */
+  /** Number of paths that a client is waiting for. Each causes extra packets, which are all acknowledged. */
   readonly awaited: number;
-  /** Paths that any client has waited for: a server that was away is told of them all, and each packet is answered. */
+  /**
+   * Number of paths that any client has ever waited for. A returning server is notified of all of them, and
+   * acknowledges each packet.
+   */
   readonly paths: number;
-  /** How many peers a server lists that answer it never, because no peer file names it: it greets them all. */
+  /**
+   * Returns the number of listed peers that never respond because their own peer files omit this server. It keeps
+   * sending greetings to them.
+   */
   readonly unheard: (host: string) => number;
 };
 
-/** Old news that were long on their way may still be asked about. */
+/** Number of listing requests allowed in an idle cluster, because delayed gossip can still trigger some. */
 const QUESTIONS_MAX = 2;
-const ANSWERS_EACH = 3; // of one path, to one peer, in one round
-const ANSWERS_MAX = 4; // packets of one path that answer what was long on its way
+const ANSWERS_EACH = 3; // packets per awaited path, peer and round
+const ANSWERS_MAX = 4; // packets per path in response to delayed gossip
 const ANSWERED_WITHIN = 12 * SECOND;
 const MENDED_WITHIN = 30 * SECOND;
-const SPREAD_WITHIN = 15 * SECOND; // a question that was lost is asked again after ten
+const SPREAD_WITHIN = 15 * SECOND; // a lost request is retried after ten seconds
 
 export type RestOptions = {
   readonly ledger: Ledger;
@@ -51,19 +57,22 @@ export type RestOptions = {
   readonly trees: Pick<Trees, "hasLost" | "isDamaged" | "isReadable" | "shownAt">;
   readonly spares: Pick<Spares, "staying">;
   readonly db: RootName;
-  /** Replaced versions of a path that a server keeps. */
+  /** Returns the number of replaced versions that a server retains per path. */
   readonly versionsOf: (host: string) => number;
 };
 
 export function createRest({ ledger, traffic, questions, trees, spares, db, versionsOf }: RestOptions): Rest {
   const untidy = new Set<string>();
-  /** Where a call of the disk has ever failed: what a commit has left without its state is kept like a directory of others. */
+  /**
+   * Servers on which a disk call has ever failed. A tree that a failed commit left without a state file is preserved as
+   * a foreign directory.
+   */
   const everFailed = new Set<string>();
   const asked = new Map<string, number>();
   const fetched = new Map<string, number>();
-  /** How often each has found an image damaged, at any time: it fetches that again. */
+  /** Number of damaged images that each server has detected. Each of them justifies one more download. */
   const damaged = new Map<string, number>();
-  /** What each has found damaged and not fetched again since, by server and path, and when it has. */
+  /** Damaged images that were detected but not yet downloaded again, with the time of detection, by host and path. */
   const foundAt = new Map<string, { readonly host: string; readonly path: string; readonly time: number }>();
   const sentBefore = new Map<string, number>();
   let began = 0;
@@ -71,7 +80,7 @@ export function createRest({ ledger, traffic, questions, trees, spares, db, vers
   function checkNames(site: Site): void {
     const { host, disk, root, key } = site;
     if (untidy.has(host)) return;
-    // Without their states, images look like directories of others.
+    // An image whose state file was lost looks like a directory that another program created.
     const hasLost = ledger.pathsBelow(key).some((path) => trees.hasLost(host, path));
     const { isDamaged } = trees;
     const presentAt = (each: string, path: string): readonly string[] =>
@@ -92,8 +101,9 @@ export function createRest({ ledger, traffic, questions, trees, spares, db, vers
   }
 
   /**
-   * Otherwise they would ask each other for their listings again as soon as they have forgotten those. What was news a
-   * moment ago may not be everywhere: if only a signature is new, no other server asks whether it has come.
+   * Checks that all servers gossip the same digests, because otherwise they would keep requesting each other's
+   * listings. Recent changes get a grace period: if only a signature is new, no server checks that its peers have
+   * received it.
    */
   function checkSaid(sites: readonly Site[], now: number): void {
     const paths = sites.flatMap(({ key }) => ledger.pathsBelow(key));
@@ -112,7 +122,7 @@ export function createRest({ ledger, traffic, questions, trees, spares, db, vers
     }
   }
 
-  /** A server that has found an image damaged fetches it from a server that has it whole. */
+  /** Checks that a server has repaired each damaged image that it detected, if a peer has an intact copy. */
   function checkMended(sites: readonly Site[], now: number): void {
     for (const { host, path, time } of foundAt.values()) {
       const { ids, spoilt } = trees.shownAt(host, path);
@@ -129,7 +139,7 @@ export function createRest({ ledger, traffic, questions, trees, spares, db, vers
   return {
     started(host) {
       untidy.delete(host);
-      // A start ends what a repair has begun, and looks for itself.
+      // A restart cancels any repair in progress, and the server must detect the damage again.
       for (const [place, found] of foundAt) if (found.host === host) foundAt.delete(place);
     },
     claimed({ host, mark, path, time }) {
@@ -139,11 +149,12 @@ export function createRest({ ledger, traffic, questions, trees, spares, db, vers
         const place = placeOf(host, path);
         if (!foundAt.has(place)) foundAt.set(place, { host, path, time });
       }
-      if (mark === "download_done") foundAt.delete(placeOf(host, path)); // what is changed after that it has not seen
+      // Damage after this download has not been detected yet.
+      if (mark === "download_done") foundAt.delete(placeOf(host, path));
       if (mark === "listing_asked") asked.set(host, (asked.get(host) ?? 0) + 1);
       if (mark === "download_started") fetched.set(host, (fetched.get(host) ?? 0) + 1);
     },
-    // What could not be removed is removed by the next start.
+    // After a disk fault, temporary files may remain until the next start removes them.
     disturbed(host) {
       untidy.add(host);
       everFailed.add(host);
@@ -169,7 +180,7 @@ export function createRest({ ledger, traffic, questions, trees, spares, db, vers
         if ((fetched.get(host) ?? 0) > (damaged.get(host) ?? 0))
           throw new Violation("not_at_rest", `${host} is still downloading although all servers agree`);
         const packets = traffic.datagrams(host) - (sentBefore.get(host) ?? 0);
-        // In a large cluster it takes more rounds until all servers have heard that no client waits any more.
+        // In a large cluster, gossip needs more rounds to notify every server that no client is waiting any more.
         const toTellAll = servers * Math.ceil(Math.log2(servers));
         const waits = toTellAll > peers * rounds ? paths : awaited;
         const fanout = Math.min(peers, servers - 1) * (1 + ANSWERS_EACH * waits);

@@ -1,11 +1,13 @@
 /**
- * What may be removed. A removal is judged when the disk is asked for it, by what the server shows, what was signed, its
- * own wall clock and the keep list that it was told last: by a count of those that are newer, and not by a selection.
+ * Checks that auto-clean removes only the images that it may remove, and that removed images stay removed.
  *
- *   kept -> not kept for at least a look -> asked for -> written down -> gone -> stays away
+ * A removal is checked when its disk request is issued, against the server's images, their signatures, its wall clock
+ * and its latest keep list. The checker counts newer images instead of repeating the kernel's selection algorithm.
  *
- * An image may have been signed several times, and a server need not know all of it: where that makes a difference, the
- * server is right.
+ *   retained -> unprotected for a full retention pass -> removal requested -> tombstone written -> deleted -> stays deleted
+ *
+ * An image may have several signatures, and a server may know only some of them. If that affects the outcome, the
+ * checker accepts the server's decision.
  */
 import type { DirectoryConfig } from "../../kernel/config.ts";
 import type { RootName } from "../../kernel/storage/call.ts";
@@ -31,31 +33,31 @@ import { Violation } from "./violation.ts";
 export type Retention = Judge<
   "started" | "disturbed" | "clockSet" | "stepped" | "shows" | "forget" | "copied"
 > & {
-  /** A disk was replaced, so the images and the database may be from different times. */
+  /** Records that a disk was replaced, so the images and the database may be from different times. */
   diskReplaced(site: Site): void;
-  /** A process has read what is on its disk. */
+  /** Records that a server has finished recovering its state from disk. */
   recovered(host: string): void;
-  /** Its configuration has changed. Where it gets or loses a keep list, what an earlier one protected counts no more. */
+  /** Records a configuration change. Adding or removing the keep list ends the protection from earlier lists. */
   configured(host: string, directories: readonly DirectoryConfig[]): void;
-  /** What a path has shown is gone: true when it was removed as it may be. */
+  /** Returns true if the image that has disappeared from a path was legitimately removed by auto-clean. */
   isRemoval(site: Site, path: string, ids: readonly number[]): boolean;
-  /** A server takes an image to a path where nothing is. */
+  /** Checks an image that a server accepts at an empty path: the path's tombstone must not cover it. */
   taken(site: Site, path: string, image: string, time: number): void;
-  /** A server has said so. */
+  /** Records that a server has logged the removal of an image. */
   removed(site: Site, path: string, image: string, time: number): void;
-  /** What a server has removed at a path, it or something greater. */
+  /** Returns true if the server has removed this version, or a newer one, from the path. */
   hasRemoved(host: string, path: string, version: Signed): boolean;
-  /** It has removed this very version, and its keep list names the path by now. */
+  /** Returns true if the server has removed exactly this version, and its keep list now names the path. */
   wantsBack(host: string, path: string, version: Signed, time: number): boolean;
-  /** Some server has. */
+  /** Returns true if any server has removed this version, or a newer one, from the path. */
   wasRemoved(path: string, version: Signed): boolean;
-  /** A server need not have it: it would not stay there. */
+  /** Returns true if the server may skip this image, because auto-clean would remove it. */
   isUnwanted(site: Site, path: string, image: string, time: number): boolean;
-  /** Some image of a server should be gone since long: its path. */
+  /** Returns the path of an image that auto-clean should have removed by now, or null. */
   overdue(site: Site, time: number): string | null;
-  /** When everything that is signed will be old at a server, in microseconds from now. */
+  /** Returns the microseconds until no image is recent enough for auto-clean to retain it on this server. */
   untilOld(site: Site): number;
-  /** Nothing can be removed there just now. */
+  /** Returns true if auto-clean may currently be suspended on this server. */
   isHeld(site: Site, time: number): boolean;
 };
 
@@ -63,51 +65,63 @@ type Change = { readonly time: number; readonly path: string; readonly ids: read
 type Step = { readonly time: number; readonly ms: number };
 type Life = {
   readonly since: number;
-  /** How often its clock had been set before it knew of its last run: from then on it sees each step. */
+  /** Number of clock steps before the process read its last-run time. It can detect every later step. */
   stepsBefore: number;
-  /** When its last run ended, as its disk says, and how far its clock was behind that, in milliseconds. */
+  /**
+   * End time of the previous run as recorded on disk, and how far the clock was behind that time at startup, in
+   * milliseconds.
+   */
   readonly ranUntil: number | null;
   behind: number;
-  /** Its start is not over; and a call of its disk has failed meanwhile, so that it may not know of the last run. */
+  /**
+   * `isStarting` is true during recovery. `isUnsure` is true if a disk call failed then, so the last-run time may be
+   * unknown.
+   */
   isStarting: boolean;
   isUnsure: boolean;
-  /** What it was told of its keep list, the latest last. */
+  /** Every version of the keep list that this process has received, oldest first. */
   readonly lists: ToldList[];
-  /** Its keep list had names in an earlier run, as its disk says. */
+  /** True if the disk records that the keep list had entries in an earlier run. */
   hadNames: boolean;
-  /** It is configured with one. */
+  /** True if a keep list is configured. */
   hasList: boolean;
-  /** Root and levels of its directory; null while that is not configured. */
+  /** The directory's root and `num-levels`, or null while the directory is not configured. */
   place: string | null;
 };
 
-/** Two looks are ten seconds apart, by a clock that may be fast; the first one is that long after the start. */
+/**
+ * Minimum durations of one and two retention passes. Passes run every ten seconds after startup, on a clock that may be
+ * fast.
+ */
 const LOOK = 9 * SECOND;
 const LOOKS = 18 * SECOND;
 const STEP_MS = 61_000;
 const HELD = 590 * SECOND;
-/** A step that is taken back so soon may have been seen by no server. */
+/** A server may not notice a clock step that is reverted within this time. */
 const UNSEEN = 21 * SECOND;
 const MONTH_MS = 30 * 86_400_000;
 
 export function createRetention(ledger: Ledger, ages: Ages, db: RootName): Retention {
   const lives = new Map<string, Life>();
   const steps = new Map<string, Step[]>();
-  /** By server: what its paths have shown, in order. */
+  /** By server: every change to the served versions, in order. */
   const history = new Map<string, Change[]>();
-  /** By place, what the disk was asked to remove; and what is gone there, the greatest. */
+  /** By host and path: the version whose removal was requested, and the newest version that was removed. */
   const asked = new Map<string, Signed>();
   const floors = new Map<string, Signed>();
   const everRemoved = new Map<string, Signed>();
   const stolen = new Set<string>();
-  /** By server, the paths that had a tree and no state when one of its disks was last replaced. */
+  /** By server: the paths that had a tree but no state file when one of its disks was last replaced. */
   const restoredWithoutState = new Map<string, ReadonlySet<string>>();
 
   function hasState({ disk }: Site, path: string): boolean {
     return disk.tree(db).has(`signatures${byteStringOfText(path)}.state`);
   }
 
-  /** A backup has brought the tree back without its state. It is foreign to the server, which neither counts nor deletes it. */
+  /**
+   * Returns true if a backup restored the tree without its state file. The server neither counts nor deletes such a
+   * foreign tree.
+   */
   function isUnmanaged(site: Site, path: string): boolean {
     return restoredWithoutState.get(site.host)?.has(path) === true && !hasState(site, path);
   }
@@ -121,12 +135,15 @@ export function createRetention(ledger: Ledger, ages: Ages, db: RootName): Reten
     return shown;
   }
 
-  /** Every time at which an image was signed for a path. */
+  /** Returns the timestamps of all signatures of an image at a path. */
   function signings(path: string, image: string): readonly number[] {
     return ledger.uploadsOf(path, image).flatMap(({ id }) => ledger.signed.get(id)?.timestamp ?? []);
   }
 
-  /** The latest time that may count as the age of an image at a server: its first signature, where the server surely knows that. */
+  /**
+   * Returns the latest time from which a server may count an image's age. This is the first signature if the server
+   * certainly knows it.
+   */
   function youngest(host: string, path: string, image: string, time: number): number {
     return ages.firstAt(host, path, image, time - LOOK) ?? Math.max(...signings(path, image));
   }
@@ -150,14 +167,14 @@ export function createRetention(ledger: Ledger, ages: Ages, db: RootName): Reten
     return lives.get(host)?.lists ?? [];
   }
 
-  /** Its keep list has it, or had it a moment ago. */
+  /** Returns true if the keep list names the path, or did so within the grace period. */
   function isNamed(host: string, path: string, time: number): boolean {
     const wasHere = (then: number): boolean =>
       [then - LOOK, then].every((each) => (shownAt(host, each).get(path) ?? []).length > 0);
     return mustStay(listsOf(host), path, time, wasHere);
   }
 
-  /** Nothing may go there, whatever it is. */
+  /** Returns true if the keep list is unreadable or looks truncated, so the server must not remove any image. */
   function isListOpen(host: string, time: number, surely: boolean): boolean {
     const life = lives.get(host);
     if (life === undefined) return true;
@@ -165,7 +182,10 @@ export function createRetention(ledger: Ledger, ages: Ages, db: RootName): Reten
     return isOpen(life.lists, time, life.hadNames && !life.isUnsure, paths, surely);
   }
 
-  /** Whether an image has to stay at a path, however its server counts. `wall`: its clock then, in milliseconds. */
+  /**
+   * Returns true if the image must be retained under every valid reading of the rules. `wall` is the server's clock, in
+   * milliseconds.
+   */
   function stays(site: Site, path: string, image: string, time: number, wall: number): boolean {
     const rules = site.clean;
     if (rules === null) return true;
@@ -184,6 +204,7 @@ export function createRetention(ledger: Ledger, ages: Ages, db: RootName): Reten
     return oldest > wall - rules.recent / 1000 && newer < rules.max;
   }
 
+  /** Returns true if the image must be removed under every valid reading of the rules. */
   function goes(site: Site, path: string, ids: readonly number[], time: number, wall: number): boolean {
     const { host, clean } = site;
     if (clean === null || isUnmanaged(site, path)) return false;
@@ -199,12 +220,12 @@ export function createRetention(ledger: Ledger, ages: Ages, db: RootName): Reten
     return newer >= clean.min;
   }
 
-  /** How the clock was set since the process began. */
+  /** Returns the clock steps since the current process started. */
   function stepsInLife(host: string): readonly Step[] {
     return (steps.get(host) ?? []).slice(lives.get(host)?.stepsBefore ?? 0);
   }
 
-  /** The clock of a running process was set not long ago, and it has had the time to see it. */
+  /** Returns true if the clock of the running process was stepped recently, and the process has had time to notice. */
   function isDoubtful(host: string, time: number): boolean {
     const own = stepsInLife(host);
     return own.some((step) => {
@@ -214,7 +235,7 @@ export function createRetention(ledger: Ledger, ages: Ages, db: RootName): Reten
     });
   }
 
-  /** Its clock is behind its last run since it started, and no operator has set it. */
+  /** Returns true if the clock has been behind the last-run time ever since startup, and has not been corrected. */
   function isBehind({ host, wall }: Site, time: number): boolean {
     const life = lives.get(host);
     if (life === undefined || life.ranUntil === null || life.behind < STEP_MS) return false;
@@ -222,7 +243,10 @@ export function createRetention(ledger: Ledger, ages: Ages, db: RootName): Reten
     return wall() < life.ranUntil - 1_000 && stepsInLife(host).length === 0;
   }
 
-  /** It started more than a month after its last run, and waits as long as an operator may need to correct a wrong clock. */
+  /**
+   * Returns true if the server started more than a month after its last run, and is still giving the operator time to
+   * correct the clock.
+   */
   function isLongAway(host: string, time: number): boolean {
     const life = lives.get(host);
     return (
@@ -230,7 +254,7 @@ export function createRetention(ledger: Ledger, ages: Ages, db: RootName): Reten
     );
   }
 
-  /** From here on a process compares its clock with what it showed before. */
+  /** Records the clock baseline, against which the process detects later clock steps. */
   function setClock({ host, wall }: Site): void {
     const life = lives.get(host);
     if (life === undefined) return;
@@ -238,6 +262,7 @@ export function createRetention(ledger: Ledger, ages: Ages, db: RootName): Reten
     life.behind = life.ranUntil === null ? 0 : life.ranUntil - wall();
   }
 
+  /** Fails if the server may not remove this image now. */
   function judge(site: Site, path: string, image: string, time: number): void {
     const { host, clean } = site;
     const fail = (why: string): never => {
@@ -254,7 +279,7 @@ export function createRetention(ledger: Ledger, ages: Ages, db: RootName): Reten
     if (isBehind(site, time)) return fail("its clock is behind its last run");
     if (isLongAway(host, time)) return fail("its last run was more than a month ago");
     if (life === undefined || time - life.since < LOOKS) return fail("it has just started");
-    // What a server removes one after the other it has chosen at one look at its clock.
+    // A server chooses a batch of removals from one clock reading, so discount clock steps in the last second.
     const justSet = (steps.get(host) ?? []).filter((step) => time - step.time < SECOND);
     const wall = justSet.reduce((before, { ms }) => before - ms, site.wall());
     if (stays(site, path, image, time, wall)) return fail("the retention rules keep it");
@@ -315,7 +340,7 @@ export function createRetention(ledger: Ledger, ages: Ages, db: RootName): Reten
         shows(host, path, [], time);
       }
       if (site.clean === null) return;
-      // What was decided and not written down is decided anew.
+      // After a restart, the server reconsiders any removal whose tombstone was not written.
       for (const [place, { image }] of asked) {
         const [host = "", path = ""] = place.split(" ");
         if (host === site.host && !isWritten(site, path, image)) asked.delete(place);
@@ -347,7 +372,7 @@ export function createRetention(ledger: Ledger, ages: Ages, db: RootName): Reten
       for (const effect of effects) {
         if (effect.kind !== "disk" || effect.request.kind !== "remove") continue;
         const { place, floor } = effect.request;
-        // The disk has failed behind the rename: the same is asked again.
+        // If the disk failed after the rename, the server retries a removal that has already taken effect.
         const isGone = covers(floors.get(placeOf(site.host, place.path)), floor);
         if (!isGone) judge(site, place.path, floor.image, time);
         asked.set(placeOf(site.host, place.path), floor);
@@ -359,7 +384,7 @@ export function createRetention(ledger: Ledger, ages: Ages, db: RootName): Reten
       const hasList = own?.keepListFile !== null;
       const place = own === undefined ? null : `${own.root} ${own.numLevels}`;
       if (life !== undefined && life.place !== place) {
-        // Removing or moving the directory ends the grace period of its earlier lists, as a restart does.
+        // Removing or moving the directory ends the grace period of its earlier keep lists, as a restart does.
         life.place = place;
         life.hadNames ||= life.lists.some((list) => !isEmpty(list));
         life.lists.length = 0;
@@ -407,7 +432,7 @@ export function createRetention(ledger: Ledger, ages: Ages, db: RootName): Reten
     overdue(site, time) {
       const { host } = site;
       for (const [path, ids] of shownAt(host, time)) {
-        // Images from before a change of `num-levels` stay.
+        // Auto-clean ignores images that were stored under a different `num-levels`.
         const isOurs = keyOf(path) === site.key && levelOf(path) === site.levels;
         if (isOurs && ids.length > 0 && goes(site, path, ids, time, site.wall())) return path;
       }
@@ -419,7 +444,7 @@ export function createRetention(ledger: Ledger, ages: Ages, db: RootName): Reten
     },
     isHeld({ host, clean, wall }, time) {
       const life = lives.get(host);
-      // It may have caught up just now, and look again in a moment.
+      // The clock may only just have passed the last-run time, so allow two more retention passes.
       if (life !== undefined && life.behind > 59_000 && wall() < (life.ranUntil ?? 0) + LOOKS / 1_000)
         return true;
       const isStrange = life !== undefined && (life.isUnsure || life.behind < 1_000 - MONTH_MS);
@@ -432,7 +457,7 @@ export function createRetention(ledger: Ledger, ages: Ages, db: RootName): Reten
     },
     forget(host, path) {
       if (path !== undefined) {
-        stolen.add(placeOf(host, path)); // it counts until its server looks
+        stolen.add(placeOf(host, path)); // the image still counts until the server notices the deletion
         return;
       }
       history.delete(host);
@@ -440,7 +465,7 @@ export function createRetention(ledger: Ledger, ages: Ages, db: RootName): Reten
         for (const place of map.keys()) if (place.startsWith(`${host} `)) map.delete(place);
     },
     copied(from, to) {
-      // A removal that has begun there is ended by the next server that starts with that disk.
+      // A server that starts with the cloned disk completes any removal that was in progress on it.
       for (const map of [asked, floors])
         for (const [place, version] of map)
           if (place.startsWith(`${from} `)) map.set(`${to}${place.slice(from.length)}`, version);
@@ -448,7 +473,7 @@ export function createRetention(ledger: Ledger, ages: Ages, db: RootName): Reten
   };
 }
 
-/** What its clock showed last, as its disk says: a map of which one member is `time`, an integer of eight bytes. */
+/** Reads the last-run time from the database file `time`, a CBOR map whose `time` field is an 8-byte integer. */
 function lastRunOf({ disk }: Site, db: RootName): number | null {
   const file = disk.tree(db).get("time");
   const at = file?.kind === "file" ? byteString(file.bytes).indexOf("dtime\x1b") : -1;
@@ -457,7 +482,7 @@ function lastRunOf({ disk }: Site, db: RootName): number | null {
   return Number(new DataView(buffer, byteOffset).getBigUint64(at + 6));
 }
 
-/** Beside it stand the directories whose keep list has had names. */
+/** Returns true if the database file `time` records a directory whose keep list has had entries. */
 function hadNamesBefore({ disk }: Site, db: RootName): boolean {
   const file = disk.tree(db).get("time");
   return file?.kind === "file" && byteString(file.bytes).includes("flisted");

@@ -1,6 +1,8 @@
 /**
- * Servers with keys of a cluster. They believe what servers with a key have sent, and each datagram once; a closed one sends
- * nothing in plain. The other promises are judged by what is inside of sealed datagrams, as if these had come in plain.
+ * Checks cluster authentication and encryption. A server with cluster keys trusts only datagrams from key holders,
+ * trusts each of them only once, and in closed mode sends nothing in plaintext.
+ *
+ * This module also unwraps encrypted datagrams, so that the other checkers see them as plaintext.
  */
 import type { KeyRing } from "../../kernel/config.ts";
 import type { Effect } from "../../kernel/effect.ts";
@@ -10,42 +12,43 @@ import { OPEN, type Proof, type Seal, type Security } from "../../kernel/securit
 import { originOf } from "../network/secrets.ts";
 import { Violation } from "./violation.ts";
 
-/** What a server has refused so far, and whether it listens at all. */
+/** The number of datagrams that a server has rejected so far, and whether it is accepting datagrams at all. */
 export type Refusals = { readonly count: number; readonly isRunning: boolean };
 
 export type Said = { readonly event: Event; readonly effects: readonly Effect[] };
 
 export type Secrecy = {
-  /** `time` in virtual microseconds. */
+  /** Records that a server has started. `time` is in virtual microseconds. */
   started(host: string, security: Security, time: number): void;
   /**
-   * Returns what the same server would have heard and said in plain. A datagram that it does not believe is none.
+   * Checks a step, and returns its plaintext equivalent. A datagram that the server rejected becomes
+   * `datagram_unopened`.
    */
   stepped(host: string, said: Said, refusals: Refusals): Said;
 };
 
 type Known = {
   startedAt: number;
-  /** What it was started with, or told since. */
+  /** The server's current security mode and keys. */
   security: Security;
   refused: number;
-  /** Datagrams that it has believed, by run and count. */
+  /** Encrypted datagrams that the server has trusted, by the sender's incarnation and counter. */
   readonly believed: Set<string>;
-  /** Addresses in its peer file, and those of them that have proved a key. */
+  /** The addresses in the server's peer file, and those among them that have authenticated with a cluster key. */
   listed: ReadonlySet<string>;
   readonly proved: Set<string>;
-  /** It has asked a server over TLS since its start. */
+  /** True if the server has sent a TLS request to a peer since it started. */
   hasAsked: boolean;
-  /** A datagram has come from a server in another mode, or a page that may tell one. */
+  /** True if the server has received a datagram from a server in another mode, or a status page that may reveal one. */
   hasMetOther: boolean;
-  /** Open connections with a proof, unless it has asked to end them. */
+  /** Authenticated connections that are open, and that the server has not asked to close. */
   readonly proofs: Map<ConnId, Proof>;
 };
 
 export type SecrecyOptions = {
-  /** Whether a server, or another one with its machine id, has this address. */
+  /** Returns true if the address belongs to this server, or to another server with the same machine ID. */
   readonly isAt: (host: string, address: Address) => boolean;
-  /** Whether a server lies. It has a key. */
+  /** Returns true if a server is Byzantine. Such a server has a valid cluster key. */
   readonly isHostile: (host: string) => boolean;
 };
 
@@ -79,7 +82,8 @@ export function createSecrecy({ isAt, isHostile }: SecrecyOptions): Secrecy {
     if (machineAt(origin.address) !== machineAt(from))
       return wrong(`of ${origin.host} that arrived from ${from}`);
     if (origin.at < known.startedAt) return wrong(`that ${origin.host} sent before ${host} started`);
-    // What is for any server that listens there may go to another one: the sender knows none yet.
+    // A sender that does not know the receiver's ID yet cannot bind the datagram to it, so another server may accept
+    // the datagram.
     if (isNamed && !isHostile(origin.host) && !isAt(host, origin.to))
       return wrong(`that ${origin.host} sent to ${origin.to}`);
     if (known.security.follows === true && origin.mode === "closed" && !isHostile(origin.host))
@@ -118,10 +122,12 @@ export function createSecrecy({ isAt, isHostile }: SecrecyOptions): Secrecy {
     },
     stepped(host, { event, effects }, { count, isRunning }) {
       const known = knownOf(host);
-      // A server that is paused hears of a change after what was waiting for it.
+      // Take the mode from the event, because a paused server sees a security change only after the events queued
+      // before it.
       if (event.kind === "security_changed") known.security = event.security;
       const { security } = known;
-      if (event.kind === "config_changed") known.proved.clear(); // a reload forgets what servers have proved
+      // A reload discards the record of which peers have authenticated.
+      if (event.kind === "config_changed") known.proved.clear();
       if (event.kind === "peers_resolved") known.listed = new Set(event.peers.map(({ address }) => address));
       for (const address of known.proved)
         if (security.mode === "open" || !known.listed.has(address)) known.proved.delete(address);
@@ -205,24 +211,30 @@ function inPlain(host: string, known: Known, { mode }: Security, effect: Effect)
   return packet === null ? [] : [{ kind: "send_datagram", to: effect.to, bytes: packet }];
 }
 
-/** A machine has the address `10.0.x.y`, and others like it with another second number. */
+/**
+ * Returns the part of an address that identifies the machine. A machine's addresses (`10.N.x.y`) differ only in the
+ * second octet.
+ */
 function machineAt(address: string): string {
   return address.replace(/^10\.\d+\./, "");
 }
 
-const NUMBERS = 3; // flags: each of the two is a number of eight bytes
+const NUMBERS = 3; // two flag bits, each indicating an 8-byte number
 const NUMBER_BYTES = 8;
-const RECEIVER = 4; // a flag, and the number of its bytes
+const RECEIVER = 4; // both the flag bit and the byte length of the receiver field
 const ID_BYTES = 4;
 const KEYS_MAX = 8;
 
-/** The packet behind flags, numbers, receiver and ids of keys; null when there is none. */
+/**
+ * Returns the packet inside an envelope, after the flags, numbers, receiver and key IDs. Returns null if there is no
+ * packet.
+ */
 export function packetIn(envelope: Uint8Array): Uint8Array | null {
   const flags = envelope[0] ?? 0;
   const numbers = (flags & 1) + ((flags & NUMBERS) >> 1);
   const keysAt = 1 + NUMBER_BYTES * numbers + (flags & RECEIVER);
   const keys = envelope[keysAt] ?? 0;
-  if (keys === 0 || keys > KEYS_MAX) return null; // a server that lies seals what is no envelope
+  if (keys === 0 || keys > KEYS_MAX) return null; // a Byzantine server may encrypt a malformed envelope
   const packet = envelope.subarray(keysAt + 1 + ID_BYTES * keys);
   return packet.length === 0 ? null : packet;
 }

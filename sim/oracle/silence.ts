@@ -1,6 +1,8 @@
 /**
- * Listed servers that are heard no more: a server names each of them in the end, and none that it hears. By the machine id of a
- * packet, since one machine may be heard at several addresses.
+ * Checks the failure detector: a server eventually reports every listed peer that has gone silent, and never reports a
+ * peer that it still receives from.
+ *
+ * Peers are identified by the machine ID in their packets, because one machine may send from several addresses.
  */
 import { SECOND } from "../world/timeline.ts";
 import { memberOf, readPlain } from "./frames.ts";
@@ -10,34 +12,34 @@ import { Violation } from "./violation.ts";
 export type Silence = Judge<"started" | "listed" | "stepped" | "said">;
 
 type Known = {
-  /** Since when each address is listed, or this process runs. */
+  /** For each listed address, the time at which it was listed or the process started, whichever is later. */
   readonly since: Map<string, number>;
-  /** Machines by the address from which they were heard, with the time of each. */
+  /** The machine ID last seen at each address, and the time at which each machine was last seen. */
   readonly machineAt: Map<string, string>;
   readonly heardAt: Map<string, number>;
   /** Unlisted addresses that have answered a challenge. The server must ignore datagrams from other unlisted addresses. */
   readonly verified: Set<string>;
   /** Like `heardAt`, but only for datagrams from listed or verified addresses. */
   readonly acceptedAt: Map<string, number>;
-  /** Addresses with more than one machine, where it takes a while to learn the machine id; its own; and those of copied machines. */
+  /** Addresses exempt from the check, because their machine ID has changed, is duplicated, or is the server's own. */
   readonly changed: Set<string>;
   readonly told: Set<string>;
-  /** Its own machine id, by the packets that it sends. */
+  /** The server's own machine ID, taken from the packets that it sends. */
   own: string | null;
   lastStep: number;
 };
 
 const TOLD_WITHIN = 120 * SECOND;
-const HEARD = 45 * SECOND; // a minute, for clocks that run fast and what is on its way
-const ASKED = 8 * SECOND; // three questions, five seconds apart
-const PAUSE = 5 * SECOND; // a server that stood still could ask no peer
+const HEARD = 45 * SECOND; // one minute, less a margin for fast clocks and packets in flight
+const ASKED = 8 * SECOND; // three probes, five seconds apart
+const PAUSE = 5 * SECOND; // a server that was paused for this long could not probe its peers
 const ABOUT = "peer ";
-/** A server that hears no other one says that once. */
+/** Subject of the single problem that a server reports when all its peers are silent. */
 const NETWORK = "network";
-/** Of a server whose packets come, and no answers over TCP. */
+/** Text in the problem about a peer whose datagrams arrive, but which does not respond over TCP. */
 const CLOSED = "reachable over UDP";
 
-/** It stands behind the name of the first member. */
+/** Extracts the machine ID, which directly follows the name of the packet's first field. */
 function machineIn(packet: Uint8Array): string {
   return packet.subarray(13, 29).join(" ");
 }
@@ -94,7 +96,8 @@ export function createSilence(): Silence {
       }
       if (event.kind === "datagram") {
         const machine = machineIn(event.bytes);
-        if (machine === known.own) known.changed.add(event.from); // its own address, or that of a copy
+        // The packet is from the server itself or from its clone.
+        if (machine === known.own) known.changed.add(event.from);
         const before = known.machineAt.get(event.from);
         if (before !== undefined && before !== machine) known.changed.add(event.from);
         for (const [address, each] of known.machineAt)
@@ -113,7 +116,7 @@ export function createSilence(): Silence {
       if (doubt || known.told.has(NETWORK)) return;
       for (const [address, since] of known.since) {
         if (time - since < TOLD_WITHIN || known.told.has(address) || known.changed.has(address)) continue;
-        if (!known.machineAt.has(address)) continue; // its own one, or one whose datagrams never reach it
+        if (!known.machineAt.has(address)) continue; // the server's own address, or a peer whose datagrams never arrive
         if (time - heardAt(known, address) >= TOLD_WITHIN)
           throw new Violation(
             "silence_untold",
@@ -133,7 +136,7 @@ export function createSilence(): Silence {
             `${host} reports all peers as unreachable, but receives datagrams from one`,
           );
       } else if (about === NETWORK && known.told.delete(NETWORK))
-        for (const address of known.since.keys()) known.since.set(address, time); // each is asked anew
+        for (const address of known.since.keys()) known.since.set(address, time); // the server probes every peer again
       if (!about.startsWith(ABOUT)) return;
       const address = about.slice(ABOUT.length);
       if (mark === "problem_over") known.told.delete(address);

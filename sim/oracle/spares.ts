@@ -1,6 +1,9 @@
 /**
- * Versions that are made of replaced trees. A folder that a program holds open never shows a second version. At rest a path has one
- * spare at most, without bytes of its own. A file that comes back from an older tree, whole or damaged, has an old time: `times.ts`.
+ * Checks the reuse of replaced trees (spare trees) for new versions.
+ *
+ * A directory that an application holds open must never contain a second version. When the server is idle, a path has
+ * at most one spare tree, which holds only hard links. `times.ts` detects files that wrongly reappear from an older
+ * tree, by their old mtime.
  */
 import { equalBytes } from "../../kernel/text.ts";
 import type { Content, ContentEntry } from "../disk/content.ts";
@@ -12,14 +15,14 @@ import { insideOf, type Site, type Trees } from "./trees.ts";
 import { Violation } from "./violation.ts";
 
 export type Spares = Judge<"shows" | "forget"> & {
-  /** Of the hidden trees that are no kept versions, those that may stay as spares; each by its path on the disk. */
+  /** Returns the on-disk paths of the hidden trees that may remain as spare trees. Retained versions are excluded. */
   staying(site: Site, kept: ReadonlySet<string>): ReadonlySet<string>;
 };
 
-/** By inode, the folder of an upload that it was, since the power was cut last. */
+/** Maps the inode of each directory to the upload and subdirectory that it last held, since the last power cut. */
 type Past = Map<number, { readonly content: Content; readonly prefix: string }>;
 
-/** @param entriesMin  of an image that has a spare */
+/** @param entriesMin  the minimum number of entries for which an image gets a spare tree */
 export function createSpares(ledger: Ledger, trees: Pick<Trees, "shownAt">, entriesMin: number): Spares {
   const pasts = new Map<string, Past>();
   const contentOf = (path: string, ids: readonly number[]): Content | undefined =>
@@ -32,7 +35,7 @@ export function createSpares(ledger: Ledger, trees: Pick<Trees, "shownAt">, entr
       const content = contentOf(path, ids);
       const subtree = site.disk.subtree(site.root, insideOf(site, path));
       if (content === undefined || subtree === null) return;
-      // A tree with a damaged file may be either of two versions.
+      // A tree with a damaged file may match two different versions, so skip it.
       if (ids.some((id) => !isEqualBelow(contentOf(path, [id]) ?? content, content, ""))) return;
       const past: Past = pasts.get(place) ?? new Map();
       pasts.set(place, past);
@@ -45,7 +48,8 @@ export function createSpares(ledger: Ledger, trees: Pick<Trees, "shownAt">, entr
       const found = new Set<string>();
       for (const path of site.append ? [] : ledger.pathsBelow(site.key)) {
         const content = contentOf(path, trees.shownAt(site.host, path).ids);
-        // Where a fault has taken the image, its server may not know yet. The root is an entry, too.
+        // If a fault has deleted the image, the server may not know yet and may keep its spare tree. The root counts as
+        // an entry.
         if (content !== undefined && content.size + 1 < entriesMin) continue;
         if (ledger.uploadsAt(path).every((each) => each.content.size + 1 < entriesMin)) continue;
         const spare = spareOf(site, insideOf(site, path), kept);
@@ -82,7 +86,7 @@ function isEqual(a: ContentEntry | undefined, b: ContentEntry | undefined): bool
   return a?.kind === b?.kind;
 }
 
-/** The first hidden tree of a path whose files all have other names, too. */
+/** Returns the first hidden tree of a path in which every file is also linked from elsewhere. */
 function spareOf({ disk, root }: Site, inside: string, kept: ReadonlySet<string>): string | null {
   const slash = inside.lastIndexOf("/");
   const beginning = `.tmp.${inside.slice(slash + 1)}.`;

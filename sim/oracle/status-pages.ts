@@ -1,4 +1,7 @@
-/** Reads every status page of a server, and compares the images that they name with those that were uploaded. */
+/**
+ * Reads every status endpoint of a server. Checks that they list only uploaded images, and reveal no directory to a
+ * user without read access.
+ */
 import type { NodeState } from "../../kernel/node.ts";
 import { utf8Decode } from "../../kernel/text.ts";
 import type { Host } from "../world/host-types.ts";
@@ -7,7 +10,7 @@ import { type Oracle, Violation } from "./oracle.ts";
 type Json = null | boolean | number | string | readonly Json[] | { readonly [name: string]: Json };
 type Claim = readonly [path: string, image: string];
 
-/** Each with the images of its members: of a path, or of a machine and a path. */
+/** For each endpoint, a function that extracts the (path, image) pairs that it lists. */
 const CLAIMS: Readonly<Record<string, (page: Json) => readonly Claim[]>> = {
   "/downloading/": arriving,
   "/deleted/": pairs,
@@ -18,8 +21,10 @@ const CLAIMS: Readonly<Record<string, (page: Json) => readonly Claim[]>> = {
 };
 
 /**
- * @param bases  virtual paths of its base directories that have images
- * @param isDamaged  messages were damaged on their way, so that a server may have heard of images that do not exist
+ * Checks all status endpoints of a server.
+ *
+ * @param bases  the virtual paths of the base directories in which the server has images
+ * @param isDamaged  true if messages were corrupted in transit, so gossip may have named images that do not exist
  */
 export function judgePages(
   host: Host,
@@ -42,15 +47,15 @@ export function judgePages(
   };
   const names = membersOf(read("/")).flatMap(([, pages]) => pages as readonly string[]);
   for (const name of names) {
-    if (/^\/(list-dir|history)\//.test(name)) continue; // of one path each
+    if (/^\/(list-dir|history)\//.test(name)) continue; // these endpoints need a path argument
     const page = read(name);
     if (!(isDamaged && name.startsWith("/cluster/"))) check(name, CLAIMS[name]?.(page) ?? []);
   }
   judgeUsers(host, names);
   for (const base of bases) {
-    // A client may spell any letter in the way of addresses.
+    // Percent-encode the first letter, because a client may encode any character of a URL.
     const name = `/list-dir/%${base.charCodeAt(1).toString(16)}${base.slice(2)}/`;
-    // It may have images that it does not serve any more, or not yet.
+    // The disk may hold images in a directory that the server does not currently serve.
     if (host.station.ear.page(name) === null) continue;
     const page = read(name);
     const claims = membersOf(page).map(
@@ -60,7 +65,10 @@ export function judgePages(
   }
 }
 
-/** Of a closed server: only master keys may read the directories `beside-N`, and only those that this server has. */
+/**
+ * Checks access control in closed mode: only master keys may see the `beside-N` directories, and only those that this
+ * server has.
+ */
 function judgeUsers(host: Host, pages: readonly string[]): void {
   const state = host.inspect() as NodeState | null;
   if (state?.config.security.mode !== "closed") return;

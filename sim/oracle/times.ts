@@ -1,35 +1,38 @@
-/** What readers learn from the modification times of visible files: other content of a path has a later one. */
+/**
+ * Checks that a published file gets a later mtime whenever its content changes, because readers use the mtime to detect
+ * changes.
+ */
 import type { Subtree } from "../disk/trees.ts";
 import { equalFileBytes, type FileBytes } from "../disk/file-bytes.ts";
 import { placeOf } from "./ledger.ts";
 import { Violation } from "./violation.ts";
 
 const AHEAD_SECONDS_MAX = 60;
-/** After a clock was set back further than this, a file that is later than the one before is ahead of the clock. */
+/** If the clock was stepped back by more than this, increasing mtimes may legitimately be ahead of the clock. */
 const AHEAD_STEP_MS_MAX = 5_000;
-/** And further than this, new files are near the clock, whatever was there. */
+/** If the clock was stepped back by more than this, new files get the current time regardless of earlier mtimes. */
 const STEP_MS_MAX = 500_000;
 
 type Clocked = {
   readonly host: string;
-  /** Its wall clock, in milliseconds since 1970. */
+  /** Returns the server's wall clock, in Unix milliseconds. */
   readonly wall: () => number;
 };
 
 export type Times = {
-  /** What a path shows after a change. `anew`: what it showed before does not count. */
+  /** Checks the mtimes in the tree at a path after a change. If `anew` is true, earlier versions are disregarded. */
   review(site: Clocked, path: string, now: Subtree | null, anew: boolean): void;
   clockSet(host: string, step: number): void;
   forget(host: string, path: string): void;
 };
 
-/** The content of a file when it was last there, the latest time that it ever had, and the latest before it had that content. */
+/** A file's last content, its highest mtime so far, and its highest mtime before it had that content. */
 type Seen = { readonly content: FileBytes; readonly latest: number; readonly other: number };
 type Place = { subtree: Subtree | null; readonly files: Map<string, Seen> };
 
 export function createTimes(): Times {
   const places = new Map<string, Place>();
-  /** How far the clocks of servers were set back, in all. */
+  /** Total milliseconds by which each server's clock has been stepped back. */
   const setBack = new Map<string, number>();
 
   function judge({ host, wall }: Clocked, path: string, before: Seen | undefined, modified: number): void {
@@ -56,11 +59,11 @@ export function createTimes(): Times {
       for (const [file, entry] of subtree?.entries ?? []) {
         if (entry.kind !== "file") continue;
         const { content } = entry;
-        const modified = Math.floor(entry.modified); // as web servers compare it
+        const modified = Math.floor(entry.modified); // web servers compare mtimes in whole seconds
         const before = place.files.get(file);
         const isSame = before !== undefined && equalFileBytes(before.content, content);
         if (!isSame && !anew) judge(site, `${path}/${file}`, before, modified);
-        // From A to B and back: the first A must not return with its time.
+        // If the content changes from A to B and back to A, the file must not regain its original mtime.
         const other = (isSame ? before.other : before?.latest) ?? -1;
         if (isSame && modified <= other) judge(site, `${path}/${file}`, before, modified);
         place.files.set(file, { content, latest: Math.max(before?.latest ?? 0, modified), other });

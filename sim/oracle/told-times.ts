@@ -1,12 +1,12 @@
-/** When files were changed, as a client is told with a version: they have these times on the disk of the server that says so. */
+/** Checks that the mtimes that a server sends to a client match the files on its disk. */
 import type { PackedIndex } from "../../kernel/index/packed.ts";
 import { pathOf } from "../../kernel/index/view.ts";
 import type { Subtree } from "../disk/trees.ts";
 import { Violation } from "./violation.ts";
 
 /**
- * @param isClockSet  a folder does not follow files that were dated before the clock of its server was set far back
- * @param isCovered  whether a mount hides the file from the server, which then sends 0 for "unknown"
+ * @param isClockSet true if the server's clock was stepped far back, so a directory's mtime may be older than its files
+ * @param isCovered  returns true if a mount hides the file from the server, which then sends 0 for "unknown"
  */
 export function judgeTimes(
   client: string,

@@ -1,6 +1,8 @@
 /**
- * What servers and clients send, message by message: the receiver, the size, and whether an answer is what was asked for.
- * A question is answered once, with the bytes of a file that a client uploaded there.
+ * Checks the destination, size and rate of every message that servers and clients send.
+ *
+ * Each request gets at most one response, of the same type. A block response must contain the requested bytes of an
+ * uploaded file.
  */
 import type { Event } from "../../kernel/event.ts";
 import { byteStringOfText, toHex } from "../../kernel/text.ts";
@@ -16,64 +18,70 @@ import { judgeRepeats, type SentFrame } from "./repeats.ts";
 import { Violation } from "./violation.ts";
 
 export type Traffic = Judge<"listed" | "started" | "stepped"> & {
-  /** Whether a server has sent blocks of what a fault had put in the place of this image. */
+  /** Returns true if a server has sent blocks from a tree that a fault substituted for the image at this path. */
   hasSentReplaced(path: string): boolean;
-  /** Datagrams that a server has sent so far. */
+  /** Returns the number of datagrams that a server has sent so far. */
   datagrams(host: string): number;
-  /** When a client that has an image was last connected to a server, in virtual microseconds; -Infinity: never. */
+  /**
+   * Returns the last time (virtual microseconds) at which a client offering the image was connected to the server, or
+   * -Infinity if never.
+   */
   fedAt(host: string, image: string, time: number): number;
-  /** The same of all servers. */
+  /** Returns the last time at which a client offering the image was connected to any server. */
   fedAnywhere(image: string, time: number): number;
-  /** The oldest question that a server was asked and has not answered, and since when. */
+  /** Returns the type and arrival time of the oldest request that a server has not responded to. */
   unanswered(host: string): { readonly type: string; readonly since: number } | null;
 };
 
 export type TrafficOptions = {
   readonly ledger: Ledger;
-  /** Of a block, 32 bytes in hex. */
+  /** Returns the 32-byte hash of a block, in hex. */
   readonly digest: (bytes: Uint8Array) => string;
-  /** The one array that stands for all with these bytes. */
+  /** Interns a byte array, so that equal contents are the same object. */
   readonly shared: (bytes: Uint8Array) => Uint8Array;
-  /** A fault has changed files of a server: what it reads may be anything. */
+  /** Returns true if a fault has corrupted the server's files, so it may read arbitrary bytes. */
   readonly isDamaged: (host: string) => boolean;
-  /** What a path shows since a fault has replaced what the server had there; null: no fault has. */
+  /**
+   * Returns the content that a fault has substituted for the server's image at a path, or null if there was no such
+   * fault.
+   */
   readonly replacedBy: (host: string, path: string) => Content | null;
 };
 
 type Question = { readonly type: string; readonly body: Plain; readonly since: number };
 type Line = {
-  /** Null for one that was accepted. */
+  /** The dialled address, or null for an inbound connection. */
   readonly address: string | null;
   open: boolean;
-  /** What the other side has offered. */
+  /** The protocol features that the peer offered. */
   features: readonly string[];
   readonly asked: Map<number, Question[]>;
-  /** When each question of ours was sent. */
+  /** Send time of each outgoing request in flight, by request ID. */
   readonly asking: Map<number, number>;
-  /** What the other side has said that it has. */
+  /** The images that the peer has announced on this connection. */
   readonly images: Set<string>;
 };
 type Talk = {
   readonly lines: Map<number, Line>;
   readonly failedAt: Map<string, number>;
-  /** When a connection has ended on which an image was to be had. */
+  /** By image: the time at which the last connection that offered it was closed. */
   readonly fedAt: Map<string, number>;
   dials: number[];
   datagrams: number;
-  /** Where datagrams have gone. */
+  /** Addresses to which this host has sent a datagram. */
   readonly met: Set<string>;
 };
 
 const BLOCK_BYTES = 32_768;
-/** As the bounds of the kernel say: of a connection, a second and a datagram. */
+/** Copies of the kernel's limits: requests in flight per connection, dials per second, and bytes per datagram. */
 const QUESTIONS_MAX = 256;
 const DIALS_MAX = 100;
 const PACKET_BYTES_MAX = 1_400;
 const RETRY = SECOND;
-const DRIFT = SECOND / 100; // clocks that run fast
-const PATIENCE = 90 * SECOND; // no question is waited for longer
+const DRIFT = SECOND / 100; // margin for fast clocks
+const PATIENCE = 90 * SECOND; // the longest request timeout
 
-/** A path that is not UTF-8 stands in a hint as in an index: `\\xff` for a byte. */
+/** Decodes the file name in a block request's hint. As in an index, a non-UTF-8 byte is escaped as `\xff`. */
 function escapedName(file: string): string {
   return file.replace(/\\x([0-9a-f]{2})/g, (_, digits: string) =>
     String.fromCharCode(Number.parseInt(digits, 16)),
@@ -127,7 +135,7 @@ export function createTraffic({ ledger, digest, shared, isDamaged, replacedBy }:
         }
         if (frame.kind !== "request") return;
         const { type, body } = frame;
-        // A damaged request may be none: it needs no answer.
+        // A corrupted frame may not be a real request, so do not require a response.
         const since = doubt ? Infinity : time;
         line.asked.set(frame.id, [...(line.asked.get(frame.id) ?? []), { type, body, since }]);
         return;
@@ -154,7 +162,7 @@ export function createTraffic({ ledger, digest, shared, isDamaged, replacedBy }:
       );
     talk.dials.push(time);
     while (time - (talk.dials[0] ?? time) >= SECOND) talk.dials.shift();
-    // Counted by the second, so that the ends of two may come together.
+    // The kernel counts dials in fixed one-second windows, so a sliding window may contain twice the limit.
     if (talk.dials.length > 2 * DIALS_MAX)
       throw new Violation("too_many", `${host} dialled ${talk.dials.length} times in one second`);
     talk.lines.set(conn, newLine(address, false));
@@ -163,7 +171,8 @@ export function createTraffic({ ledger, digest, shared, isDamaged, replacedBy }:
   function sent(host: string, talk: Talk, conn: number, frame: Frame, time: number, doubt: boolean): void {
     const line = talk.lines.get(conn);
     if (line === undefined) return;
-    // An answer has the type of its question, and a server that lies may ask what it has not offered.
+    // Skip responses, which repeat the type of their request. A Byzantine server may request a feature that it has not
+    // offered.
     if (frame.kind !== "response") judgeMessage(host, frame.type, line.features);
     judgeIndexMembers(host, frame, line.features);
     if (frame.kind === "request") {
@@ -196,12 +205,15 @@ export function createTraffic({ ledger, digest, shared, isDamaged, replacedBy }:
     if (frame.type === "GetBlocks") checkBlocks(host, question.body, frame.body);
   }
 
-  /** A block that is served a thousand times is compared with the uploaded one as an array that stands for both. */
+  /** Compares two blocks, first by interned identity, because the same block may be served a thousand times. */
   function isSame(a: Uint8Array, b: Uint8Array): boolean {
     return a.length === b.length && (shared(a) === shared(b) || equalWords(a, b));
   }
 
-  /** The bytes are of a file uploaded there, and where several may be meant, those with the hash. */
+  /**
+   * Checks that a `GetBlock` response comes from a file uploaded to that path. If several versions differ there, it
+   * must also match the hash.
+   */
   function checkBlock(host: string, question: Plain, answer: Plain): void {
     const data = memberOf(answer, "data");
     const hint = memberOf(question, "hint");
@@ -231,7 +243,7 @@ export function createTraffic({ ledger, digest, shared, isDamaged, replacedBy }:
     throw new Violation("wrong_answer", `${host} served ${what}, for ${file} of ${path}`);
   }
 
-  /** Each is the block of that number of the image that was asked for. */
+  /** Checks that a `GetBlocks` response contains the requested block numbers of the requested image. */
   function checkBlocks(host: string, question: Plain, answer: Plain): void {
     const [image, path, numbers] = ["image", "path", "blocks"].map((name) => memberOf(question, name));
     const [given, data] = ["given", "data"].map((name) => memberOf(answer, name));
@@ -252,7 +264,7 @@ export function createTraffic({ ledger, digest, shared, isDamaged, replacedBy }:
     );
   }
 
-  /** 0 of an image that no client has uploaded. */
+  /** Returns the total size of the requested blocks, or 0 if no client uploaded the image. */
   function bytesAsked(question: Plain): number {
     const [image, path, numbers] = ["image", "path", "blocks"].map((name) => memberOf(question, name));
     if (!(image instanceof Uint8Array) || !(numbers instanceof Uint8Array) || typeof path !== "string")
@@ -309,7 +321,8 @@ export function createTraffic({ ledger, digest, shared, isDamaged, replacedBy }:
                 "wrong_address",
                 `${host} sent a datagram to the unlisted address ${effect.to}`,
               );
-            // A long list of directories goes whole only to a server that has left its digest without an answer.
+            // An oversized list of base directories may be sent only to a peer that has not responded to an earlier
+            // packet with its digest.
             if (effect.bytes.length > PACKET_BYTES_MAX && !talk.met.has(effect.to))
               throw new Violation(
                 "too_many",
@@ -321,7 +334,7 @@ export function createTraffic({ ledger, digest, shared, isDamaged, replacedBy }:
             break;
         }
       }
-      // A client that reads asks for each place.
+      // Check deduplication only on servers, because a reading client requests every block position.
       if (frames.length > 0 && list !== undefined && !isDamaged(host))
         judgeRepeats(host, frames, ledger, shared);
     },

@@ -1,4 +1,9 @@
-/** What each path of each server shows, by a walker of its own: whole images, never older ones, and nothing else. */
+/**
+ * Checks the trees that each server publishes, by walking its disk independently of the kernel.
+ *
+ * Each path must hold one complete, authorised image, must never revert to an older version, and must keep every
+ * confirmed version until a newer one replaces it. The directories above the images must contain nothing else.
+ */
 import type { RootName } from "../../kernel/storage/call.ts";
 import { byteStringOfText } from "../../kernel/text.ts";
 import type { CleanRules } from "../script/retention-rules.ts";
@@ -14,110 +19,135 @@ import { createTimes } from "./times.ts";
 import { isLess, keyOf, type Ledger, placeOf, printIds, type Signed } from "./ledger.ts";
 import { Violation } from "./violation.ts";
 
-/** A server's images: the root of the directory whose key is `key`. */
+/** The checkers' view of one configured directory (`key`) on one server: its disk, configuration and clock. */
 export type Site = {
   readonly host: string;
   readonly disk: SimDisk;
   readonly key: string;
   readonly root: RootName;
   /**
-   * As it is configured: a path keeps its first image; components of its paths, 0 where it serves none; keys that may
-   * write, or might before.
+   * Directory configuration. `append` means that a path keeps its first image, `levels` is `num-levels` (0 if the
+   * directory is not served), and `keys` lists the keys that may upload now or could earlier.
    */
   readonly append: boolean;
   readonly levels: number;
   readonly keys: readonly SigningKey[];
-  /** Those of them that have counted without an end, all the time. */
+  /** The signing keys that have been valid throughout the run, without an expiry date. */
   readonly lasting: readonly SigningKey[];
-  /** Whether it takes from others what this key has signed then, in milliseconds since 1970. */
+  /**
+   * Returns true if the server accepts from peers a version that this key signed at `timestamp` (Unix milliseconds).
+   */
   readonly takes: (key: SigningKey, timestamp: number) => boolean;
-  /** Its configuration or its keys were others before: what was accepted under those may be here, or come. */
+  /**
+   * True if the configuration or keys have changed, so versions accepted under the earlier rules may exist or still
+   * arrive.
+   */
   readonly isChanged: boolean;
   readonly clean: CleanRules | null;
-  /** It plays a server of 0.6.12. */
+  /** True if the server emulates version 0.6.12. */
   readonly isOld: boolean;
-  /** Its file system takes two names for one that differ in case. */
+  /** True if the server's file system is case-insensitive. */
   readonly folds: boolean;
-  /** Commands for each version; null: it has none. */
+  /** The server's hooks, or null if it has none. */
   readonly hooks: HookRules | null;
-  /** Its wall clock, in milliseconds since 1970. */
+  /** Returns the server's wall clock, in Unix milliseconds. */
   readonly wall: () => number;
-  /** Other directories of its server. */
+  /** The other configured directories of the same server. */
   readonly beside?: readonly Site[];
 };
 
-/** What a path shows: uploads of equal content cannot be told apart. */
+/**
+ * The uploads that match the tree at a path. There may be several, because uploads with equal content are
+ * indistinguishable.
+ */
 export type Shown = {
   readonly ids: readonly number[];
-  /** A fault has changed it: no server can take all of it from here. */
+  /** True if a fault has corrupted the tree, so peers cannot fetch the complete image from here. */
   readonly spoilt: boolean;
 };
 
 export type Trees = {
-  /** After anything that may have changed names there. `afterCut`: it may go back to what was reported. */
+  /**
+   * Checks all trees of a server after its directory entries may have changed. After a power cut, a path may revert to
+   * the last confirmed version.
+   */
   review(site: Site, afterCut: boolean): void;
-  /** No upload has come since the last review: what is shown may be another one of the same image. */
+  /**
+   * Returns true if no upload was added since the last check. A new upload of the same image would change which uploads
+   * match.
+   */
   isCurrent(host: string): boolean;
-  /** As it was when it was last reviewed. */
+  /** Returns the uploads that matched the tree at a path in the last check. */
   shownAt(host: string, path: string): Shown;
-  /** How a directory of a server differs from an image, in words; null where only a fault has changed it. */
+  /** Describes how a directory differs from an image. Returns null if it matches, apart from injected corruption. */
   differenceAt(site: Site, inside: string, content: Content): string | null;
-  /** Whether an upload was ever whole anywhere. */
+  /** Returns true if some server has ever had the complete image of an upload. */
   wasWhole(upload: number): boolean;
-  /** Whether it was, and no server has lost it by a fault since. */
+  /** Returns true if some server has had the complete image, and no fault has destroyed a copy since. */
   isSafe(upload: number): boolean;
-  /** Whether a file is or was part of a visible image, since the power was cut last. */
+  /** Returns true if a file has been part of a published image at any time since the last power cut. */
   wasShown(host: string, inode: number): boolean;
-  /** Whether a file is part of an image that is visible just now. */
+  /** Returns true if a file is part of a currently published image. */
   isShownNow(site: Site, inode: number): boolean;
-  /** Others have put a directory there: it is never deleted. */
+  /** Records that another program created a directory at an image path. The server must never delete it. */
   put(site: Site, path: string): void;
-  /** Whether that still stands there. */
+  /** Returns true if a directory that another program created still occupies the path. */
   isBlocked(site: Site, path: string): boolean;
-  /** Whether the path is a parent directory, possibly empty, that remains from a higher `num-levels`. */
+  /** Returns true if the path is a parent directory, possibly empty, that remains from a higher `num-levels`. */
   isFormerParent(site: Site, path: string): boolean;
-  /** Whether a fault has taken what a path had. */
+  /** Returns true if a fault has destroyed the server's data at this path. */
   hasLost(host: string, path: string): boolean;
-  /** Whether a fault has changed what a server reads. */
+  /** Returns true if a fault has corrupted any image file or index on the server. */
   isDamaged(host: string): boolean;
-  /** Whether the index of what is there can be asked for. */
+  /** Returns true if the server's indexes are intact, so peers can fetch them. */
   isReadable(host: string): boolean;
-  /** A file of a site is not what it was, by a fault: where it is visible now it may be as it is. */
+  /**
+   * Records that a fault has corrupted a file. Trees that currently contain the file may differ from their image there.
+   */
   damaged(site: Site, file: string): void;
-  /** An index of a site is not what it was, by a fault: no server can learn from there what is in its image. */
+  /** Records that a fault has corrupted an index, so peers cannot fetch its image from this server. */
   indexDamaged(site: Site): void;
-  /** One server's disk becomes a copy of another's: what faults did to that is here, too. */
+  /** Records that one server's disk was cloned to another, including any corruption. */
   copied(from: string, to: string): void;
-  /** What a site had and had promised is gone, by a fault: all of it, or what is at one path. */
+  /** Records that a fault destroyed a server's images and pending uploads, either all of them or those at `path`. */
   forget(site: Site, path?: string): void;
-  /** A wall clock was set by so many milliseconds. */
+  /** Records that a server's wall clock was stepped by `step` milliseconds. */
   clockSet(host: string, step: number): void;
 };
 
 export type TreesOptions = {
   readonly ledger: Ledger;
-  /** Whether a server lies. */
+  /** Returns true if a server is Byzantine. */
   readonly isHostile: (host: string) => boolean;
-  /** A path shows something else than before. */
+  /** Called when the uploads that match the tree at a path have changed. */
   readonly shows: (site: Site, path: string, ids: readonly number[]) => void;
-  /** What a path has shown is gone: false where it may not. */
+  /** Called when the tree at a path has disappeared. Returns false if the removal is not allowed. */
   readonly vanished: (site: Site, path: string, ids: readonly number[]) => boolean;
 };
 
-/** A directory that others have put at a path, first on the disk of this server. `mayGo`: the server takes it for its own image. */
+/**
+ * A directory that another program created, originally on `host`. `mayGo` is true if the server mistakes it for its own
+ * image and may delete it.
+ */
 type Foreign = { readonly host: string; readonly path: string; readonly mayGo?: boolean };
 
 const EMPTY: Shown = { ids: [], spoilt: false };
-/** What is in a stage gets the name of its image without being read again. */
+/**
+ * Matches the stage directory in a path. Damage in a stage carries over to the image, because the stage is renamed
+ * without being read again.
+ */
 const IN_STAGE = /(^|\/)\.tmp\.([^/]+)\.[^./]+\//;
 
 export function createTrees({ ledger, isHostile, shows, vanished }: TreesOptions): Trees {
   const shown = new Map<string, Shown>();
   const everShown = new Set<number>();
-  /** Uploads that some server has lost by a fault. */
+  /** Uploads of which a fault has destroyed at least one copy. */
   const forgotten = new Set<number>();
   const damages = new Set<string>();
-  /** What a place showed when it was last compared, and how many facts that was judged by. */
+  /**
+   * Caches the last comparison for each host and path. `facts` counts the uploads and corruptions that were known at
+   * the time.
+   */
   const looks = new Map<
     string,
     {
@@ -127,30 +157,33 @@ export function createTrees({ ledger, isHostile, shows, vanished }: TreesOptions
       readonly shown: Shown;
     }
   >();
-  /** Servers with a damaged index: no peer can get its image from them. */
+  /** Servers with a damaged index, from which peers cannot fetch the image. */
   const unreadable = new Set<string>();
 
   const damagedHosts = new Set<string>();
-  /** Servers with the disk of another, whose keys may have been others. */
+  /** Servers that run on a clone of another server's disk, and so may hold images signed with that server's keys. */
   const adopted = new Set<string>();
   const losses = new Set<string>();
-  /** Where another program has deleted an image and none has come back: its server may not know, and report it once more. */
+  /** Paths whose image another program has deleted. The server may not know yet, and may confirm the image again. */
   const stolen = new Set<string>();
-  /** Of files that are or were visible, by server; and the trees that they were noted of, by place. */
+  /**
+   * By server: the inodes of files that are or were published. By host and path: the tree from which they were last
+   * collected.
+   */
   const inodes = new Map<string, Set<number>>();
   const noted = new Map<string, Subtree>();
 
-  /** By server, directories that others have put on its disk. */
+  /** By server: the directories that other programs have created on its disk. */
   const foreign = new Map<string, readonly Foreign[]>();
   /** By server, all foreign directories that its disk ever had. Restoring a backup can bring any of them back. */
   const everForeign = new Map<string, readonly Foreign[]>();
-  /** How many uploads there were when a server was looked at last. */
+  /** Number of uploads in the ledger when each server was last checked. */
   const reviewed = new Map<string, number>();
   const times = createTimes();
 
   const shownAt = (host: string, path: string): Shown => shown.get(placeOf(host, path)) ?? EMPTY;
 
-  /** A directory that others have put there, and not the server. */
+  /** Returns true if the tree is a directory that another program created. */
   function isPut({ host }: Site, path: string, subtree: Subtree): boolean {
     return foreignAt(host).some((each) => each.path === path && isForeign(subtree, each.host, path));
   }
@@ -168,7 +201,10 @@ export function createTrees({ ledger, isHostile, shows, vanished }: TreesOptions
     return foreignAt(site.host).some(({ path }) => `${insideOf(site, path)}/`.startsWith(`${inside}/`));
   }
 
-  /** Which uploads a path shows now: none when it is empty. Compared again only when something may differ. */
+  /**
+   * Returns the uploads that match the tree at a path, if any. The result is cached until the tree or the ledger
+   * changes.
+   */
   function look(site: Site, path: string): Shown {
     const subtree = site.disk.subtree(site.root, insideOf(site, path));
     if (subtree === null || isPut(site, path, subtree)) return EMPTY;
@@ -179,7 +215,8 @@ export function createTrees({ ledger, isHostile, shows, vanished }: TreesOptions
     if (last !== undefined && last.subtree === subtree && last.facts === facts && last.keys === keys)
       return last.shown;
     const found = compare(site, path, subtree);
-    // An upload that has come meanwhile is no change of what is shown.
+    // Reuse the previous object if the result is the same, so that an unrelated new upload does not look like a version
+    // change.
     const isSame =
       last?.subtree === subtree &&
       last.shown.spoilt === found.spoilt &&
@@ -223,8 +260,8 @@ export function createTrees({ ledger, isHostile, shows, vanished }: TreesOptions
   }
 
   /**
-   * It is the folder of images of other levels, each of which is compared for itself. Beside them there are only folders that
-   * lead to them, stages, and what others had put there before.
+   * Returns true if the tree is the parent directory of deeper images, which are compared separately. Apart from those
+   * images, it may contain only their ancestors, stages, and files that other programs created earlier.
    */
   function isGroup(site: Site, path: string, { kind, entries }: Subtree): boolean {
     if (kind !== "directory") return false;
@@ -247,14 +284,14 @@ export function createTrees({ ledger, isHostile, shows, vanished }: TreesOptions
     });
   }
 
-  /** In the directories that lead to images is nothing else; what is in an image is compared with it. */
+  /** Checks that the directories above the images contain no stray entries. */
   function checkStray(site: Site): void {
     const inner = new Set(ledger.pathsBelow(site.key).map((path) => insideOf(site, path)));
     const leading = new Set([...inner].flatMap((path) => prefixesOf(path)));
     for (const dir of leading) {
-      if (inner.has(dir)) continue; // an image of other levels, which is compared as a whole
+      if (inner.has(dir)) continue; // an image from a different `num-levels`, which is compared as a whole
       for (const name of site.disk.names(site.root, dir)) {
-        if (name.startsWith(".")) continue; // stages, trash: not visible as images
+        if (name.startsWith(".")) continue; // stages and trees awaiting deletion are hidden
         const path = dir === "" ? name : `${dir}/${name}`;
         if (!inner.has(path) && !leading.has(path) && !leadsToPut(site, path))
           throw new Violation("stray_entry", `${site.host} has the stray entry ${path} in ${site.root}`);
@@ -271,7 +308,10 @@ export function createTrees({ ledger, isHostile, shows, vanished }: TreesOptions
         );
   }
 
-  /** The ledger does not record what a lying server accepts, so such a server may hold an image under any of its signatures. */
+  /**
+   * Returns the served version. The ledger does not record what a Byzantine server accepts, so it may hold an image
+   * under any signature.
+   */
   function versionShown({ host }: Site, { ids }: Shown): Signed | null {
     if (!isHostile(host)) return ledger.versionOf(ids);
     const versions = ids.flatMap((id) => ledger.signed.get(id) ?? []);
@@ -309,14 +349,18 @@ export function createTrees({ ledger, isHostile, shows, vanished }: TreesOptions
     if (now.ids.some((id) => before.ids.includes(id))) return;
     const change = `${site.host} ${path} went back from ${printIds(before.ids)} to ${printIds(now.ids)}`;
     if (site.append && !site.isChanged) throw new Violation("append_replaced", change);
-    // Another may have taken a later signing of what was shown here.
+    // Prefer the signatures that this server accepted, because another server may have accepted a later signature of
+    // the same image.
     const taken = before.ids.filter((id) => ledger.accepted.get(id)?.has(site.host));
     const older = ledger.versionOf(taken.length > 0 ? taken : before.ids);
     const newer = versionShown(site, now);
     if (older !== null && newer !== null && isLess(newer, older)) throw new Violation("went_back", change);
   }
 
-  /** Not of a folder with images of other levels, where stages are: each image is noted by its own path. */
+  /**
+   * Records the inodes of a published tree. A parent directory of deeper images is skipped, because it also contains
+   * stages.
+   */
   function noteInodes(site: Site, path: string, { ids }: Shown): void {
     const place = placeOf(site.host, path);
     const subtree = site.disk.subtree(site.root, insideOf(site, path));
@@ -328,7 +372,10 @@ export function createTrees({ ledger, isHostile, shows, vanished }: TreesOptions
     for (const entry of subtree.entries.values()) if (entry.kind === "file") known.add(entry.inode);
   }
 
-  /** A cut may have brought a stage back from under its name: then it is one again. */
+  /**
+   * Forgets which files were published, because a power cut may undo a rename and turn a published tree back into a
+   * stage.
+   */
   function forgetInodes(site: Site): void {
     inodes.delete(site.host);
     for (const place of noted.keys()) if (place.startsWith(`${site.host} `)) noted.delete(place);
@@ -343,8 +390,8 @@ export function createTrees({ ledger, isHostile, shows, vanished }: TreesOptions
   }
 
   /**
-   * A rollback matches the tree that it wants to keep even before a server has accepted it. If a commit that was already running
-   * replaces this tree, the server never held it for the rollback.
+   * A rollback matches the tree that it wants to keep even before a server has accepted it. If a commit that was
+   * already running replaces this tree, the rollback does not count as having been complete on this server.
    */
   function discountOvertaken({ host }: Site, before: Shown, now: Shown): void {
     const replacement = ledger.versionOf(now.ids);
@@ -389,7 +436,8 @@ export function createTrees({ ledger, isHostile, shows, vanished }: TreesOptions
     isShownNow: (site, inode) =>
       ledger.pathsBelow(site.key).some((path) => {
         const subtree = site.disk.subtree(site.root, insideOf(site, path));
-        // An upload with too few path components names a directory of images. The stages in it are not visible.
+        // If the path has too few components, it names a parent directory of images, and the stages inside it are not
+        // published.
         const isImage = shownAt(site.host, path).ids.length > 0;
         return [...(subtree?.entries ?? [])].some(
           ([name, entry]) =>
@@ -448,9 +496,10 @@ export function createTrees({ ledger, isHostile, shows, vanished }: TreesOptions
         foreign.set(site.host, others);
         return;
       }
-      // A server that leaves keeps its disk.
+      // Look at what remains on the disk, because a server that leaves the cluster keeps its disk.
       const { host, disk, root } = site;
-      // Where an image was and an older copy of the disk has such a directory, the server takes that for its damaged image.
+      // If a restored backup has a foreign directory where an image used to be, the server mistakes it for its own
+      // damaged image.
       const hadImage = (at: string): boolean =>
         ledger.uploadsAt(at).some(({ id }) => ledger.accepted.get(id)?.has(host) === true);
       const kept = (everForeign.get(host) ?? [])
@@ -463,34 +512,37 @@ export function createTrees({ ledger, isHostile, shows, vanished }: TreesOptions
   };
 }
 
-/** A site, and the other directories of its server for which something was uploaded. */
+/** Returns the server's main directory, and each of its other directories that has uploads. */
 export function inUse(site: Site, ledger: Ledger): readonly Site[] {
   return [site, ...(site.beside ?? []).filter(({ key }) => ledger.pathsBelow(key).length > 0)];
 }
 
-/** The directory of the same server that a path belongs to. */
+/** Returns the server's configured directory that contains `path`. */
 export function siteAt(site: Site, path: string): Site {
   return site.beside?.find(({ key }) => key === keyOf(path)) ?? site;
 }
 
-/** The same object as long as nothing of it has changed. */
+/** Returns the tree at a virtual path. The same object is returned for as long as the tree is unchanged. */
 export function treeAt(site: Site, path: string): Subtree | null {
   const own = siteAt(site, path);
   return own.disk.subtree(own.root, insideOf(own, path));
 }
 
-/** The path in a base directory, one byte a character as on disks. */
+/**
+ * Converts a virtual path to a path relative to the directory's root, with one character per byte as on the simulated
+ * disk.
+ */
 export function insideOf(site: Site, path: string): string {
   return byteStringOfText(path.slice(site.key.length + 2));
 }
 
-/** `a/b/c`: the root, `a` and `a/b`. */
+/** Returns the ancestors of a path. For `a/b/c`, these are the root, `a` and `a/b`. */
 function prefixesOf(path: string): readonly string[] {
   const parts = path.split("/");
   return parts.map((_, at) => parts.slice(0, at).join("/"));
 }
 
-/** The first difference between a visible tree and an image, in words, or null. */
+/** Describes the first difference between a tree on disk and an image, or returns null if they match. */
 export function differenceOf(
   { kind, entries }: Subtree,
   content: Content,
@@ -516,7 +568,10 @@ export function differenceOf(
   return null;
 }
 
-/** Pieces are never changed, and disks share them: what is compared with one is compared once. */
+/**
+ * Caches successful comparisons. File pieces are immutable and shared between disks, so each needs to be compared only
+ * once.
+ */
 const PROVEN = new WeakMap<Uint8Array, { readonly wanted: Uint8Array; readonly from: number }>();
 
 function holds({ size, pieces }: FileBytes, wanted: Uint8Array): boolean {

@@ -1,7 +1,9 @@
 /**
- * What each server answers to uploads, and which it begins to fetch, against what stands at the path just then: a
- * greater version never gives way to a smaller one, a condition holds or the upload is refused, and no refusal is made
- * up. The head of a path is what is being fetched there, else what it shows.
+ * Checks each server's decisions to accept, reject or download a version against the current state of the path.
+ *
+ * An older version never replaces a newer one, a conditional replace is accepted only if its condition holds, and every
+ * rejection has a valid reason. The "head" of a path is the version being downloaded there, or else the version being
+ * served.
  */
 import type { Judge, Said } from "./judge.ts";
 import { isLess, type Ledger, levelOf, placeOf, printIds, type Signed, type Upload } from "./ledger.ts";
@@ -9,9 +11,9 @@ import type { Site, Trees } from "./trees.ts";
 import { Violation } from "./violation.ts";
 
 export type Verdicts = Judge<"started" | "said"> & {
-  /** What was at a path was removed, and so is what was fetched to it. */
+  /** Records that the image at a path was removed, together with any download to that path. */
   vanished(host: string, path: string): void;
-  /** Whether a server fetches something to a path, and what. */
+  /** Returns the image that a server is downloading to a path, or null. */
   fetchedAt(host: string, path: string): string | null;
 };
 
@@ -19,20 +21,29 @@ type Fetch = {
   readonly image: string;
   readonly startedAt: number;
   readonly endedAt: number | null;
-  /** It has ended because another image takes its place: that one has to be newer. */
+  /** True if the download ended because another image, which must be newer, superseded it. */
   readonly isSuperseded: boolean;
 };
 type Question = Said & {
-  /** Uploads of this image that were signed by allowed keys. */
+  /** The uploads of this image that were signed with authorised keys. */
   readonly offers: readonly Upload[];
   readonly heads: readonly string[];
 };
 
-/** An upload is judged, and then stored before it is answered: so long ago what was fetched may have been the head. */
+/**
+ * A finished download may count as the head for this long, because a server decides on an upload before it stores it
+ * and responds.
+ */
 const STORING = 30_000_000;
-/** A promise whose client has been away for so long may give way; a little less than the kernel's ten seconds. */
+/**
+ * A pending upload may be displaced once its client has been absent this long. This is just under the kernel's ten
+ * seconds.
+ */
 const ALONE = 9_900_000;
-/** And it has to, where nothing harms servers or their network: by then each knows what the others have. */
+/**
+ * In a fault-free run, a pending upload must be displaced after this long, because by then every server knows that no
+ * peer has the image.
+ */
 const LOST = 20_000_000;
 
 export function createVerdicts(
@@ -40,9 +51,12 @@ export function createVerdicts(
   trees: Trees,
   wasRemoved: (path: string, version: Signed) => boolean,
   fedAt: (host: string, image: string, time: number) => number,
-  /** Images that the database of a server names at a path. */
+  /** Returns the images that a server's database refers to at a path. */
   recordedAt: (site: Site, path: string) => readonly string[],
-  /** Until when clients had an image for any server, at the latest; null where something else may be in its way. */
+  /**
+   * Returns the last time at which a client offered the image to any server, or null if other faults may be delaying
+   * the download.
+   */
   lostSince: (image: string, time: number) => number | null = () => null,
 ): Verdicts {
   const fetches = new Map<string, Fetch>();
@@ -51,7 +65,7 @@ export function createVerdicts(
     return trees.shownAt(host, path).ids.flatMap((id) => ledger.signed.get(id)?.image ?? []);
   }
 
-  /** Images of which one is the head, as far as can be seen from outside. */
+  /** Returns the images that may be the head of a path, as far as an outside observer can tell. */
   function headsOf(host: string, path: string, time: number): readonly string[] {
     const fetch = fetches.get(placeOf(host, path));
     if (fetch !== undefined && fetch.endedAt === null) return [fetch.image];
@@ -74,10 +88,10 @@ export function createVerdicts(
     return uploads.flatMap(({ id }) => ledger.signed.get(id) ?? []);
   }
 
-  /** Whether an offer is smaller than every head, whichever of the signatures of both were meant. */
+  /** Returns true if the offered image is older than every head, whichever of their signatures are compared. */
   function isOlder({ site, path, offers, heads, image }: Question): boolean {
     if (heads.length === 0 || heads.includes(image)) return false;
-    // Where nothing is shown, a fetch that was given up leaves nothing that could be newer.
+    // If the path is empty and its download was aborted, there is no version to be older than.
     if (isGivenUp(site, path) && trees.shownAt(site.host, path).ids.length === 0) return false;
     const most = versions(offers);
     return heads.every((head) => {
@@ -98,7 +112,7 @@ export function createVerdicts(
     );
   }
 
-  /** Since when, at the latest, no client there can serve the rest of what is fetched. */
+  /** Returns the latest time since which this server has had no client that could supply the rest of the download. */
   function aloneSince({ site, path, time }: Question, head: string): number {
     const fetch = fetches.get(placeOf(site.host, path));
     const startedAt = fetch?.image === head ? fetch.startedAt : time;
@@ -109,27 +123,27 @@ export function createVerdicts(
     const { site, path, offers, image, time } = question;
     if (offers.length === 0 || question.heads.includes(image)) return;
     if (isOlder(question)) fail("older_taken", question);
-    if (site.isChanged) return; // it may have been judged by other rules
+    if (site.isChanged) return; // the server may have decided under its earlier configuration
     const shown = versionsShown(site.host, path);
-    // A version that was given up, as after a check that refused it, is in no way.
+    // An aborted download, such as one that the check hook rejected, does not block a new upload.
     const isKept = (head: string): boolean =>
       shown.includes(head) || (!isGivenUp(site, path) && time - aloneSince(question, head) < ALONE);
     const kept = question.heads.filter(isKept);
     const heads = kept.length === question.heads.length ? kept : [...new Set([...kept, ...shown])];
     if (heads.length > 0 && offers.every(({ mode }) => mode === "append")) fail("older_taken", question);
-    // An image that another program deleted there is still promised there.
+    // If another program deleted the image, the server's database still records it, so the head is uncertain.
     if (trees.hasLost(site.host, path)) return;
     const conditions = offers.map(({ old }) => old ?? null);
-    // The version that a condition names may be given up while the record of its successor is written.
+    // The version named in the condition may be aborted while the upload record of its successor is being written.
     const stood = [...heads, ...question.heads];
     if (conditions.every((old) => old !== null && !stood.includes(old))) fail("condition_ignored", question);
   }
 
   function judgeRefused(question: Question): void {
     const { site, path, offers, heads, image, reason, time, latest, doubt } = question;
-    // An image that another program deleted there is still promised there.
+    // If another program deleted the image, the server's database still records it, so the head is uncertain.
     if (offers.length === 0 || trees.hasLost(site.host, path)) return;
-    // No server or client has all of what was promised there.
+    // A pending upload is lost if no server or client has its complete image.
     const isLost = (head: string): boolean => {
       const since = lostSince(head, time);
       if (since === null || time - since < LOST || versionsShown(site.host, path).includes(head))
@@ -148,7 +162,8 @@ export function createVerdicts(
           if (reason === "already_exists" && trees.isFormerParent(site, path)) return true;
           return heads.some((head) => head !== image && !isLost(head)) || trees.isBlocked(site, path);
         case "replace_doesnt_match_index":
-          // Nothing matches nothing, nor does what was given up; else one of the heads is the one that was compared.
+          // The condition fails if the path is empty, if the expected image was aborted, or if some possible head
+          // differs from it.
           return offers.some(
             ({ old }) =>
               old !== null &&
@@ -167,7 +182,7 @@ export function createVerdicts(
         case "config_level_mismatch":
           return doubt || site.isChanged || site.levels !== levelOf(path);
         default:
-          return true; // of the disk or a bound
+          return true; // disk errors and resource limits are not checked here
       }
     };
     if (!isFounded()) fail("wrongly_refused", question);
@@ -185,7 +200,7 @@ export function createVerdicts(
       const question = (): Question => ({
         ...about,
         offers: ledger.uploadsOf(path, image).filter(({ key }) => site.keys.includes(key)),
-        // After one disk came back from a backup, the images may be newer than the database, or older.
+        // After one disk was restored from a backup, the images may be newer or older than the database.
         heads: [...headsOf(host, path, time), ...(trees.hasLost(host, path) ? recordedAt(site, path) : [])],
       });
       switch (mark) {

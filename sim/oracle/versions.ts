@@ -1,4 +1,7 @@
-/** Replaced versions that a server at rest keeps: as many as are set at most, each once and whole, with its index. */
+/**
+ * Checks the retained versions on an idle server's disk: each is complete and stored once, and their number is within
+ * the configured limit.
+ */
 import { versionOf } from "../../kernel/catalog/version.ts";
 import { decodePromise } from "../../kernel/storage/promise.ts";
 import { recordFile, stageName } from "../../kernel/storage/names.ts";
@@ -12,15 +15,18 @@ import { Violation } from "./violation.ts";
 export type VersionsOptions = {
   readonly ledger: Ledger;
   readonly db: RootName;
-  /** How many replaced versions of a path stay. */
+  /** Maximum number of replaced versions to retain per path. */
   readonly most: number;
-  /** Of the version that a path shows. */
+  /** Returns the images that match the version currently served at a path. */
   readonly presentAt: (host: string, path: string) => readonly string[];
-  /** A fault has changed files there: a kept tree is read only after it has come back. */
+  /**
+   * Returns true if a fault has corrupted files on the host. A server verifies a retained tree only when it restores
+   * it.
+   */
   readonly isDamaged: (host: string) => boolean;
 };
 
-/** Whether a server has written down that it keeps an image as a replaced version. */
+/** Returns true if the server's database records the image as a retained version of the path. */
 export function keepsVersion(
   { disk, key }: Site,
   db: RootName,
@@ -33,12 +39,12 @@ export function keepsVersion(
     const name = `/${recordFile(path as VPath, record?.stage ?? "")}`;
     return record !== null && file.endsWith(name) ? (versionOf(record.state) ?? []) : [];
   });
-  // What is beyond that is about to be deleted, and is not given any more.
+  // Versions beyond the limit are about to be deleted, and are no longer served.
   const newest = kept.toSorted((a, b) => b.timestamp - a.timestamp).slice(0, most);
   return newest.some((each) => each.image === image);
 }
 
-/** Returns the names of the kept trees; anything else of that kind is left over. */
+/** Checks the retained versions and returns the names of their trees. Any other hidden tree is a leftover. */
 export function keptTrees(
   { host, disk, key, root }: Site,
   { ledger, db, most, presentAt, isDamaged }: VersionsOptions,
@@ -72,7 +78,7 @@ export function keptTrees(
     if (byteString(entry.bytes).includes("taken_back")) takenBack.add(path);
   }
   for (const [path, all] of images) {
-    // The one that was taken back last may stay beside them.
+    // The most recently rolled-back version may be retained in addition to the limit.
     if (all.length > most + (takenBack.has(path) ? 1 : 0))
       throw new Violation(
         "version_lost",

@@ -1,12 +1,14 @@
 /**
- * Which servers a server knows: at rest each living one that its peer file names, once, under its present machine id, and
- * no other. A change of an id is noticed once, unless the former machine is heard again.
+ * Checks a server's view of its peers. When idle, it must know exactly the live servers in its peer file, each once and
+ * by its current machine ID.
+ *
+ * A change of machine ID must be logged only once, unless a packet with the former ID arrives again.
  */
 import { toHex } from "../../kernel/text.ts";
 import type { Judge, Step } from "./judge.ts";
 import { Violation } from "./violation.ts";
 
-/** A living server, and the addresses in its peer file. */
+/** A live server, with the addresses in its peer file. */
 export type Member = {
   readonly host: string;
   readonly address: string;
@@ -14,10 +16,10 @@ export type Member = {
   readonly peers: readonly string[];
 };
 
-/** A line of its page of peers. */
+/** One entry of a server's `/peers/` status page. */
 export type KnownPeer = { readonly machine: string; readonly address: string };
 
-/** What is wrong with the peers that a server knows; null when nothing is. */
+/** Describes the first error in the peers that a server knows, or returns null if they are correct. */
 export function wrongIn(own: Member, known: readonly KnownPeer[], members: readonly Member[]): string | null {
   for (const { machine, address } of known) {
     const id = machine.slice(0, 8);
@@ -29,7 +31,7 @@ export function wrongIn(own: Member, known: readonly KnownPeer[], members: reado
     if (there !== undefined && there.machine !== machine)
       return `${own.host} knows ${there.host} as ${id}, but its machine ID is ${there.machine.slice(0, 8)}`;
   }
-  // A server that does not list this one may have nothing to say to it.
+  // Require only peers that list this server too, because other peers may never contact it.
   const missing = members.find(
     ({ host, address, peers }) =>
       host !== own.host &&
@@ -42,13 +44,13 @@ export function wrongIn(own: Member, known: readonly KnownPeer[], members: reado
 
 export type Identities = Judge<"started" | "stepped" | "heard" | "said">;
 
-/** A machine id stands behind the name of the first member of a packet. */
+/** Byte range of the machine ID in a packet. It directly follows the name of the first field. */
 const ID_FROM = 13;
 const ID_TO = 29;
 
-/** A server may notice the same change again only after a late datagram of the former machine. */
+/** Checks that a server logs the same machine ID change again only after a late datagram from the former machine. */
 export function createIdentities(): Identities {
-  /** Changes that each server has noticed, by the former machine, since that was last heard. */
+  /** By server and former machine ID: the changes logged since that ID was last seen. */
   const noticed = new Map<string, Map<string, Set<string>>>();
   function heard({ host, event }: Step): void {
     if (event.kind === "datagram") noticed.get(host)?.delete(toHex(event.bytes.subarray(ID_FROM, ID_TO)));

@@ -1,10 +1,10 @@
-/** Blocks of each image that hosts have sent to each other, until the chosen moment. */
+/** The Blocks tab of the HTML report: the block transfers between hosts for each image, up to the selected event. */
 import { type Flow, flowsUntil } from "../view/flow.ts";
 import { printBytes } from "../view/words-of.ts";
 import { fill, h } from "../../adapters/page/browser/dom.ts";
 import type { Store } from "./store.ts";
 
-const FLOWS_MAX = 60; // of one image
+const FLOWS_MAX = 60; // transfers displayed per image
 
 export function createBlocks(store: Store): HTMLElement {
   const images = h("div", {});

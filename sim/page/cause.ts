@@ -1,4 +1,4 @@
-/** Why it failed, in sentences; each leads to its moment. */
+/** The Cause tab of the HTML report: the causal trace of the failure. Clicking a line selects its event. */
 import type { Recording } from "../view/recording.ts";
 import { printClock } from "../view/words-of.ts";
 import { fill, h } from "../../adapters/page/browser/dom.ts";
@@ -26,7 +26,7 @@ export function createCause(store: Store): HTMLElement {
       const nothing = h("li", {}, "The run passed: no invariant was violated.");
       fill(list, ...(items.length === 0 ? [nothing] : items.map(({ line }) => line)));
     }
-    // Of several sentences of one moment, or of moments between two sentences, the last one is where we are.
+    // Highlight the last line at or before the selected event. An event may have several lines, or none.
     const next = items.findLast(({ entry }) => entry <= chosen) ?? null;
     if (next === current) return;
     mark(current, false);
@@ -54,7 +54,7 @@ export function createCause(store: Store): HTMLElement {
     return { entry, button, line: h("li", { class: kind }, button) };
   }
 
-  /** Within the panel: the page itself stays where it is. */
+  /** Scrolls a line into view within the panel, without scrolling the page. */
   function reveal(line: HTMLElement): void {
     const panel = element.parentElement;
     if (panel === null) return;

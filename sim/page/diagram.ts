@@ -1,4 +1,7 @@
-/** The sequence diagram: only the rows of the window that is looked at exist. */
+/**
+ * The interactive sequence diagram of the HTML report. It is virtualised: only the rows in the viewport exist in the
+ * DOM.
+ */
 import { type FaultLane, faultLanesOf } from "../view/fault-lanes.ts";
 import {
   type Drawn,
@@ -103,7 +106,7 @@ export function createDiagram(store: Store): HTMLElement {
     return Math.max(280, scroll.clientWidth);
   }
 
-  /** The row of an entry, or the last one before it. */
+  /** Returns the index of the entry's first row, or of the preceding row if the entry has none. */
   function rowOf(entry: number): number {
     let [low, high] = [0, rows.length];
     while (low < high) {
@@ -192,7 +195,7 @@ export function createDiagram(store: Store): HTMLElement {
       Math.max(0, now + (Math.abs(step) === 10 ? Math.sign(step) * page : step)),
       rows.length - 1,
     );
-    // Rows of one entry are one moment.
+    // One event can span several rows, so skip ahead until a different event is selected.
     while (
       Math.abs(step) === 1 &&
       rows[next]?.entry === store.get().chosen &&

@@ -1,11 +1,14 @@
-/** What this page is about: the run, its verdict by name, and the chosen moment. */
+/**
+ * The summary panels of the HTML report: the header that identifies the run, the verdict, and the details of the
+ * selected event.
+ */
 import { momentText } from "./timeline.ts";
 import { printClock, sentenceOf } from "../view/words-of.ts";
 import type { Entry } from "../view/recording.ts";
 import { fill, h } from "../../adapters/page/browser/dom.ts";
 import type { Shown, Store } from "./store.ts";
 
-const SHOWN_MAX = 8; // effects of one event
+const SHOWN_MAX = 8; // effects or trace events listed per event
 
 export function createHead(store: Store): HTMLElement {
   const facts = h("p", { class: "facts" });
@@ -22,7 +25,7 @@ export function createHead(store: Store): HTMLElement {
       `${recording.steps} events`,
       printClock(recording.time),
     ].join(" \u00b7 ");
-    digest.hidden = recording.digest === ""; // of a real server
+    digest.hidden = recording.digest === ""; // a real server's recording has no digest
     const equal = recording.digest === embedded.digest;
     const compared = equal ? "matches Node" : "does NOT match Node";
     const state =

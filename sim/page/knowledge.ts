@@ -1,4 +1,7 @@
-/** What one host knows at the chosen moment, what its disk has, and what of both is different from the moment before. */
+/**
+ * The State and Disk tabs of the HTML report: one host's state and disk contents at the selected event, and their
+ * changes since the previously selected event.
+ */
 import { differenceOf, byKey, type Difference, type Table, tableAt } from "../view/moment.ts";
 import type { Changes } from "../view/recording.ts";
 import { type TreeLine, treeOf } from "../view/tree.ts";
@@ -106,7 +109,7 @@ export function createDisk(store: Store): HTMLElement {
   return element;
 }
 
-/** Removed, but not on the disk. */
+/** Returns true if the entry was deleted but the deletion is not yet durable, so a power cut may restore it. */
 function isGhost({ durability, change }: TreeLine): boolean {
   return durability === "removed_volatile" && change !== "gone";
 }

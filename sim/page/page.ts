@@ -1,4 +1,4 @@
-/** The page of a run: reads what it carries, and puts its parts together. */
+/** Entry point of the HTML report: decodes the embedded recording and assembles the panels. */
 import type { Embedded } from "../view/embedded.ts";
 import { createBlocks } from "./blocks.ts";
 import { createCause } from "./cause.ts";
@@ -19,12 +19,13 @@ const TITLES: Readonly<Record<Tab, string>> = {
   script: "Script",
 };
 
-/** What stands in an element, packed: gzip in base64. */
+/** Returns the decoded text of an element that contains base64-encoded gzip data. */
 async function unpacked(id: string): Promise<string> {
   const text = document.getElementById(id)?.textContent ?? "";
   const packed = atob(text.trim());
   const bytes = new Uint8Array(packed.length);
-  for (let at = 0; at < packed.length; at++) bytes[at] = packed.charCodeAt(at); // megabytes: as fast as it can be
+  // A plain loop is fastest, and the data can be several megabytes.
+  for (let at = 0; at < packed.length; at++) bytes[at] = packed.charCodeAt(at);
   const stream = new Blob([bytes]).stream().pipeThrough(new DecompressionStream("gzip"));
   return await new Response(stream).text();
 }

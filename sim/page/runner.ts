@@ -1,4 +1,7 @@
-/** The simulator in the page: runs scripts for it, in a worker, or in the page itself where there are no workers. */
+/**
+ * Entry point of the simulator that is embedded in the HTML report. It runs scripts in a web worker, or on the main
+ * thread if workers are unavailable.
+ */
 import { createCrypto } from "../digest/crypto.ts";
 import { parseScript } from "../script/parse.ts";
 import { castOf } from "../run/played.ts";

@@ -1,10 +1,10 @@
-/** Starts the simulator that the page carries, and asks it to run scripts. */
+/** Starts the simulator that is embedded in the HTML report, and sends it scripts to run, one at a time. */
 import type { Asked, Heard } from "../view/embedded.ts";
 
 export type Runner = { run(asked: Asked, say: (heard: Heard) => void): void };
 type Direct = (asked: Asked, say: (heard: Heard) => void) => void;
 
-/** @param source the simulator as one script */
+/** @param source the JavaScript source of the bundled simulator */
 export function createRunner(source: string): Runner {
   const url = URL.createObjectURL(new Blob([source], { type: "text/javascript" }));
   let worker: Worker | null = null;
@@ -48,7 +48,7 @@ export function createRunner(source: string): Runner {
     try {
       await inWorker(asked, say);
     } catch {
-      worker = null; // some browsers start no worker for a page that is a file
+      worker = null; // some browsers do not start workers for file: URLs
       try {
         await inPage(asked, say);
       } catch (error) {

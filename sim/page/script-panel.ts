@@ -1,4 +1,7 @@
-/** The script, to be changed and run again here, and the digests that tell whether two runs were the same. */
+/**
+ * The Script tab of the HTML report: an editor that reruns the script in the browser, and the digests that show whether
+ * the browser and Node.js computed the same run.
+ */
 import type { Heard } from "../view/embedded.ts";
 import { button } from "./timeline.ts";
 import { fill, h } from "../../adapters/page/browser/dom.ts";
@@ -42,7 +45,10 @@ export function createScript(store: Store, runner: Runner): HTMLElement {
   verify();
   return element;
 
-  /** The first script once more, in this browser: the digest must be the one of Node. A long one only when asked for. */
+  /**
+   * Reruns the original script to check that the browser computes the same digest as Node.js. Long runs are rerun only
+   * on demand.
+   */
   function verify(): void {
     if (embedded.recording.whole) start(embedded.recording.script, "all");
   }
@@ -52,12 +58,12 @@ export function createScript(store: Store, runner: Runner): HTMLElement {
     runner.run({ script, states }, hear);
   }
 
-  /** Of a long run only what the host that is looked at knows is computed. */
+  /** Selects the hosts whose state to record. For a long run, that is only the selected host. */
   function statesFor({ recording, host }: Shown): States {
     return recording.whole ? "all" : [host];
   }
 
-  /** What is looked at and not known yet. */
+  /** Reruns the script if the visible tab needs the state of a host that has not been recorded yet. */
   function complete(shown: Shown): void {
     const { recording, tab, host, running } = shown;
     if (running.kind !== "idle" || (tab !== "state" && tab !== "disk") || isKnown(recording, host)) return;
@@ -112,7 +118,7 @@ export function createScript(store: Store, runner: Runner): HTMLElement {
   }
 }
 
-/** Is what was computed here what Node computed? */
+/** Describes whether the digest computed in the browser matches the one computed by Node.js. */
 function equalText({ recording, ranHere, embedded: { recording: first, digest, mutant } }: Shown): string {
   if (!ranHere) return "not run yet";
   if (recording.script === first.script)

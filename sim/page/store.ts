@@ -1,4 +1,4 @@
-/** What the page shows, in one place. All parts that draw are told after a change, once a frame. */
+/** The state store of the HTML report. After a change, it notifies all panels at most once per animation frame. */
 import type { Embedded } from "../view/embedded.ts";
 import type { Recording } from "../view/recording.ts";
 import { lanesOf, type Level, levelOf, type Row, rowsOf } from "../view/rows.ts";
@@ -13,16 +13,16 @@ export type Running =
 
 export type Shown = {
   readonly embedded: Embedded;
-  /** The run that is looked at: the one that came with the page, or one that was made here. */
+  /** The run on display: either the embedded one, or one that was computed in the browser. */
   readonly recording: Recording;
-  /** Was it computed in this browser? */
+  /** True if the displayed run was computed in this browser. */
   readonly ranHere: boolean;
   readonly running: Running;
-  /** Entries: the chosen moment, and the one that was chosen before it. */
+  /** Index of the selected entry. `before` is the index of the previously selected one. */
   readonly chosen: number;
   readonly before: number;
   readonly level: Level;
-  /** Hosts that were asked for; none is a choice by what happened. */
+  /** The host patterns that the user typed. If it is empty, hosts are chosen by their relevance to the run. */
   readonly wanted: readonly string[];
   readonly host: string;
   readonly tab: Tab;
@@ -31,7 +31,7 @@ export type Shown = {
 export type Store = {
   get(): Shown;
   set(change: Partial<Shown>): void;
-  /** Chooses a moment; the host that it happened at is looked at from then on. */
+  /** Selects an entry, and also the host at which it happened. */
   choose(entry: number): void;
   show(recording: Recording, ranHere: boolean): void;
   onChange(draw: (shown: Shown) => void): void;
@@ -78,7 +78,7 @@ export function createStore(embedded: Embedded): Store {
     show(next, ranHere) {
       const last = shown.recording;
       const same = next.digest === last.digest && next.script === last.script;
-      // Of a long run, what one host knows comes after another, and what is there already stays.
+      // A long run's state is recomputed one host at a time, so merge the new hosts with those that we already have.
       const both = {
         states: { ...last.states, ...next.states },
         disks: { ...last.disks, ...next.disks },
@@ -106,12 +106,12 @@ export function createStore(embedded: Embedded): Store {
   };
 }
 
-/** Is it written down what this host knows? */
+/** Returns true if the recording contains the state of this host. */
 export function isKnown({ whole, states }: Recording, host: string): boolean {
   return whole || states[host] !== undefined;
 }
 
-/** Where a look begins: at the event that failed, else at the end. */
+/** Returns the entry that is selected initially: the failing event, or the last entry if the run passed. */
 function startOf({ failing, entries }: Recording): number {
   return failing ?? entries.length - 1;
 }

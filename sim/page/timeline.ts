@@ -1,4 +1,7 @@
-/** The scrubber, and above it in lanes what was wrong when. Both run by the order of events, so that quiet takes no room. */
+/**
+ * The timeline of the HTML report: a slider, and one lane per kind of fault that shows when it was active. The
+ * horizontal axis counts events rather than time, so idle periods take no space.
+ */
 import { type FaultLane, faultLanesOf } from "../view/fault-lanes.ts";
 import type { Entry, Recording } from "../view/recording.ts";
 import { printClock } from "../view/words-of.ts";
@@ -10,7 +13,7 @@ const BAR_HEIGHT = 14;
 const BAR_WIDTH_MIN = 3;
 const NAME_WIDTH = 112;
 const AXIS_HEIGHT = 22;
-const TICK_WIDTH = 96; // room for one time
+const TICK_WIDTH = 96; // pixels per time label
 
 export function createTimeline(store: Store): HTMLElement {
   const drawing = s("svg", { class: "lanes", role: "img" });
@@ -91,7 +94,7 @@ function drawLane(
   for (const { from, to, text } of lane.spans) {
     const x = placeOf(from, last, width);
     const end = Math.max(placeOf(to, last, width), x + BAR_WIDTH_MIN);
-    if (end <= covered) continue; // of very many only those that can be seen
+    if (end <= covered) continue; // skip spans hidden under the previous bar
     covered = end;
     const shape = s(
       "rect",
@@ -116,7 +119,7 @@ function drawLane(
   ];
 }
 
-/** Times under the lanes, each where it was reached. */
+/** Draws the axis below the lanes. Each tick is labelled with the time of the event at its position. */
 function drawAxis(entries: readonly Entry[], top: number, width: number): readonly SVGElement[] {
   const last = entries.length - 1;
   const count = Math.max(2, Math.floor((width - NAME_WIDTH) / TICK_WIDTH));

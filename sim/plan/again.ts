@@ -1,13 +1,14 @@
 /**
- * What servers do a second time, as plans draw it: a step of a commit that the disk has refused, a download after a restart,
- * an image that is here already, a directory that comes back or has other levels, and images that are older than their states.
+ * Generates faults that make a server repeat work. Examples are retrying a failed commit step, resuming a download
+ * after a restart, receiving an image that it already has, and rescanning a directory that was reconfigured or restored
+ * from a backup.
  */
 import { chance as drawn } from "../../kernel/prng.ts";
 import { diceOf, type Fault, fault, type Plan } from "./dice.ts";
 import type { UploadVerb } from "../script/script.ts";
 import { MILLISECOND, SECOND } from "../world/timeline.ts";
 
-/** Of one of the first uploads: when it begins, its path, and another upload like it, to `host`. */
+/** The start time and path of one of the initial uploads, and a function that creates similar uploads to `host`. */
 type More = {
   readonly begun: number;
   readonly path: string;
@@ -31,23 +32,24 @@ export function addAgain(plan: Plan): void {
   }
 }
 
-/** What servers leave at such a path may have a name that means something else. */
+/** Returns true if the path's name could make its leftover temporary trees look like foreign directories. */
 function isOdd(path: string): boolean {
   return path.includes("/foreign.");
 }
 
 const AGAIN: Readonly<Record<string, Fault<More>>> = {
-  // The renames of a commit are those of the image, the floor and the promise.
+  // Fail a disk call after one of a commit's three renames: the image, the floor or the upload record.
   retried: fault(12, ({ add, begun, host, one, below }) => {
     const when = `when ${host} committing nth=${1 + below(2)} call=rename:${1 + below(3)}`;
     add(begun, `${when} fail ${host} ${one(["sync", "sync", "stat_name", "*"])} io count=${1 + below(2)}`);
   }),
-  // The rest of a slow download has come with another image when the server starts again.
-  // Of one answer nothing is there before its end: blocks come one by one, or more than one answer has.
+  // Restart a server during a slow download, after another image has supplied the missing blocks.
+  // A response is stored only when complete, so either send blocks one at a time or use an image that needs several
+  // responses.
   resumed: fault(16, ({ add, at, host, path, below, chance, ms, upload }) => {
     const isMany = chance(1, 2);
     const large = { content: 301, files: 6, bytes: isMany ? 1_500_000 : 300_000 };
-    // Its files may have other names there.
+    // Sometimes give the second image different content, which may share files under other names.
     const content = chance(1, 3) ? 310 + below(20) : 301;
     if (!isMany) add(0, "disable c21 many-blocks");
     add(
@@ -58,7 +60,7 @@ const AGAIN: Readonly<Record<string, Fault<More>>> = {
     add(at + 200 * MILLISECOND, upload(2, { ...large, content, files: 7, path: `${path}q` }));
     add(at + ms(400, 800), `restart ${host}`);
   }),
-  // Several images at once of which the server has each already; one of them twice.
+  // Upload several images at once that the server already has, one of them twice.
   received: fault(16, ({ add, at, host, path, below, upload }) => {
     const small = (nth: number): UploadVerb =>
       upload(nth, { files: 4, bytes: 70_000, path: `${path}y${nth}` });
@@ -67,8 +69,8 @@ const AGAIN: Readonly<Record<string, Fault<More>>> = {
     for (const nth of [3, 4, 3]) add(at + 3 * SECOND, { ...small(nth), client: "c25" });
     add(at + 5 * SECOND, `slow ${host} factor=1`);
   }),
-  // The disk cannot be read when the directory comes back, for a moment or for longer than the server waits; or it cannot
-  // swap two directories just then.
+  // Remove a base directory from the configuration and add it back while the disk fails reads, briefly or beyond the
+  // server's retries, or cannot exchange directories.
   readopted: fault(16, ({ add, at, host, one, chance, ms }) => {
     const [goes, comes] = [`reload ${host} directory=no`, `reload ${host} directory=yes`];
     const call = one(["open_directory", "list", "stat_name", "open_file", "*"]);
@@ -85,7 +87,7 @@ const AGAIN: Readonly<Record<string, Fault<More>>> = {
     add(later + 3 * SECOND, goes);
     add(later + 4 * SECOND, comes);
   }),
-  // Images of before stay on the disk, and others come below them or above.
+  // Change the directory depth (`levels`), then upload images above or below the ones that are already on disk.
   relevelled: fault(20, ({ add, at, host, path, levels, chance, upload }) => {
     const more = chance(1, 2) ? "/x" : "/x/y";
     add(at, `reload ${host} levels=${levels === 1 ? more.length / 2 + 1 : 1}`);
@@ -96,11 +98,12 @@ const AGAIN: Readonly<Record<string, Fault<More>>> = {
     if (chance(2, 3)) add(at + 2 * SECOND, `restart ${host}`);
     if (chance(1, 2)) {
       add(at + 4 * SECOND, `reload ${host} levels=${levels}`);
-      // The folder of those images is the path of one again.
+      // With the original depth restored, upload an image to the parent directory of the deeper images.
       if (levels === 1) add(at + 5 * SECOND, upload(8, { path: top, files: 1 }));
     }
     if (chance(1, 2)) add(at + 6 * SECOND, `restart ${host}`);
   }),
+  // Restore an old backup of the image disk, so that the images are older than their state files.
   aged: fault(24, ({ add, at, victim, path, append, ms, upload }) => {
     if (append) return;
     for (const nth of [8, 9]) {
@@ -113,18 +116,18 @@ const AGAIN: Readonly<Record<string, Fault<More>>> = {
     add(crashAt, `crash ${victim} images=old`);
     add(crashAt + SECOND, `start ${victim}`);
   }),
-  // A client ends while blocks are on their way to it.
+  // Let a reader's deadline expire while blocks are in flight to it.
   unread: fault(16, ({ add, at, host, path, below, upload }) => {
     const read = `read c88 ${path}u others=no deadline=${1 + below(3)}s from ${host}`;
     add(at, upload(2, { path: `${path}u`, files: 6, bytes: 600_000 }));
     add(at + 4 * SECOND, `rate ${host} up=${1_000 + below(3_000)}`, read);
   }),
-  // The disk fails while blocks that an image has several times are copied: nothing else reads its stage.
+  // Fail the disk while duplicate blocks are copied within the stage. Those copies are the download's only reads.
   copied: fault(16, ({ add, at, host, one, below, upload }) => {
     add(at, upload(9, { files: 24, bytes: 33_000 + below(60_000) }));
     add(at, `when ${host} fetching call=read:${1 + below(3)} fail ${host} ${one(["read", "write", "*"])} io`);
   }),
-  // An image gives way to a newer one, and what has come of it cannot be deleted before the next start.
+  // Supersede a download with a newer image, and make the deletion of its stage fail until the next restart.
   left: fault(16, ({ add, at, host, paths, path: usual, append, one, below, upload }) => {
     if (append) return;
     const path = paths.find(isOdd) ?? usual;

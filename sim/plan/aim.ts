@@ -1,7 +1,10 @@
 /**
- * Faults that wait for a phase of the protocol: what the clock draws rarely meets a phase of milliseconds. Each aim is a
- * cell of `kinds.ts`, made to happen: the server is brought to the phase, kept there where a fault needs time to hit, and
- * hit. Which cells a seed aims at is spread evenly over seeds, so that a campaign comes to all of them.
+ * Generates faults that are triggered by a server phase, because a fault at a random time rarely hits a phase that
+ * lasts milliseconds.
+ *
+ * Each targeted fault covers one cell (fault kind and phase) of `kinds.ts`. The generator drives the server into the
+ * phase, holds it there if the fault needs time, and injects the fault. Cells are spread evenly over seeds, so that a
+ * search reaches all of them.
  */
 import { CELLS } from "../script/kinds.ts";
 import { drawKeep } from "./clean.ts";
@@ -14,24 +17,30 @@ import { MILLISECOND, SECOND } from "../world/timeline.ts";
 type Target = {
   readonly seed: number;
   readonly nth: number;
-  /** When it happens. */
+  /** Time at which the trigger is armed, in microseconds. */
   readonly at: number;
-  /** A path of the plan's uploads; another upload there replaces it, unless the cluster is append-only. */
+  /** The path of one of the scenario's uploads. A further upload replaces it, unless the cluster is append-only. */
   readonly path: string;
 };
 
-/** What a plan brings about by other lines: of its own accord, over minutes, at a start, or where the cluster has keys. */
+/**
+ * Faults that other generators cover, because they arise by themselves, take minutes, occur at start-up or need cluster
+ * keys.
+ */
 const NOT_AIMED = ["off", "dup_old", "join", "rejoin", "clone", "machine", "secure", "deceive"];
 const OF_CLEANING = / (removing|collecting)$|^keep /;
 const AIMED = CELLS.filter((cell) => !NOT_AIMED.includes(kindOf(cell)) && !OF_CLEANING.test(cell));
 const AIMED_CLEANING = CELLS.filter((cell) => !NOT_AIMED.includes(kindOf(cell)) && OF_CLEANING.test(cell));
 export const AIMS_MAX = 4;
-/** Of the golden ratio: multiples of it, cut to 32 bits, fill the range evenly, also those of every nth seed. */
+/** The golden ratio in 32-bit fixed point. Its multiples are evenly distributed, even if only every nth seed is run. */
 const GOLDEN = 0x9e3779b1;
 const WINDOW_MS = 1_500;
 const WINDOW = WINDOW_MS * MILLISECOND;
 
-/** The cell of a seed's nth aim: `kind phase`. Where images are removed, it is one that is nowhere else. */
+/**
+ * Returns the cell (`kind phase`) of a seed's nth targeted fault. With auto-clean, it selects among the cells that
+ * require auto-clean.
+ */
 export function aimOf(seed: number, nth: number, cleaned = false): string {
   const spread = Math.imul(seed * AIMS_MAX + nth, GOLDEN) >>> 0;
   const cells = cleaned ? AIMED_CLEANING : AIMED;
@@ -59,12 +68,15 @@ type Aim = Dice &
     readonly phase: Phase;
     readonly host: string;
     readonly other: string;
-    /** So many milliseconds after the server comes to the phase, or to a call there. */
+    /**
+     * Adds an action that runs `ms` milliseconds after the server enters the phase, or after it makes `call` in that
+     * phase.
+     */
     readonly when: (ms: number, deed: string, call?: string) => void;
   };
 type Hit = (aim: Aim) => void;
 
-/** Something that makes the server come to the phase, just after what waits for it. */
+/** Adds the actions that drive the server into the target phase, just after the trigger is armed. */
 function bringAbout(aim: Aim): void {
   const { phase, host, other, at, add, chance } = aim;
   const soon = at + MILLISECOND;
@@ -72,17 +84,17 @@ function bringAbout(aim: Aim): void {
     case "idle":
     case "removing":
     case "collecting":
-      return; // by itself, when its time has come
+      return; // The server reaches these phases by itself.
     case "down":
     case "recovering":
       add(soon, `crash ${host} disk=${chance(1, 2) ? "kept" : "weak"}`);
       return add(soon + WINDOW, `start ${host}`);
     case "serving":
-      // A server that joins has everything to fetch, and asks all servers that it knows.
+      // A new server must fetch every image from the peers that it knows, which makes the target serve blocks.
       return add(soon, `join ${joinerOf(aim)} peers=${host}`);
     case "connecting":
     case "reconciling":
-      // Far away, so that questions and handshakes last.
+      // Add latency, so that requests and handshakes last long enough to be hit.
       add(at, `link *>${host} delay=300ms..700ms`);
       add(at + 4 * SECOND, `link *>${host} delay=1ms..5ms`);
       return add(soon, uploadOf(aim, 0, other));
@@ -105,7 +117,7 @@ function uploadOf(
   return `upload c${80 + 2 * nth + more} ${at} #${40 + 2 * nth + more} ${options} to ${to}`;
 }
 
-/** By the kind of fault, as `kinds.ts` has it. */
+/** The injector for each kind of fault in `kinds.ts`. */
 const HITS: Readonly<Record<string, Hit>> = {
   ...Object.fromEntries(FAILING_CODES.map((code) => [code, failing])),
   loss: linked("loss=1/1", "loss=0/1"),
@@ -126,7 +138,8 @@ const HITS: Readonly<Record<string, Hit>> = {
     aim.when(10 + aim.below(40), `cut *>${aim.host}`);
     aim.when(WINDOW_MS, `heal *>${aim.host}`);
   },
-  // A server that joins with a line that a few packets of gossip fill has nothing that others wait for.
+  // Overflow the send queue of a new server, whose uplink a few gossip packets can fill. No other server depends on its
+  // data.
   queue(aim) {
     stay(aim);
     const slow = `n${aim.servers.length + 20 + aim.nth}`;
@@ -189,7 +202,7 @@ const HITS: Readonly<Record<string, Hit>> = {
   keep: (aim) => aim.when(0, drawKeep(aim, [aim.path], aim.host)),
 };
 
-/** A call of the disk hangs, so that what a request is for lasts. */
+/** Holds the server in the current phase by making its next disk call hang. */
 function stay({ phase, host, when }: Aim): void {
   if (["down", "idle", "connecting", "reconciling"].includes(phase)) return;
   when(0, `hang ${host} * for=${WINDOW_MS}ms`);
@@ -200,12 +213,15 @@ function uploading(aim: Aim, ms = 1): void {
   aim.when(ms, uploadOf(aim, 1, aim.host));
 }
 
-/** At once; or in the middle of the phase, or near its end. */
+/** Fails a disk call, either at the start of the phase or after a random number of calls. */
 function failing({ when, host, kind, below, chance }: Aim): void {
   when(0, `fail ${host} * ${kind} count=${1 + below(2)}`, chance(1, 2) ? "" : `call=*:${1 + below(60)}`);
 }
 
-/** A rule for what comes to the server, for a while. `isOfFrames`: only connections show it. */
+/**
+ * Returns an injector that temporarily applies a link fault to the server's incoming traffic. Set `isOfFrames` if the
+ * fault needs connection traffic.
+ */
 function linked(on: string, off: string, isOfFrames = false): Hit {
   return (aim) => {
     (isOfFrames ? uploading : stay)(aim);
@@ -233,8 +249,8 @@ function splitting(aim: Aim): void {
 function crashing({ when, add, at, host, kind, phase, below, chance }: Aim): void {
   const crash = `crash ${host} disk=${kind.slice("crash_".length)}`;
   if ((phase === "committing" || phase === "removing") && chance(3, 4)) {
-    // Around U11 to U14: the renames are the image's, the floor's and the promise's; a sync takes up to 4 ms.
-    // Around RM2 to RM4: the floor's and the image's.
+    // Crash just after one of the renames, or during the following sync, which takes up to 4 ms. A commit renames the
+    // image, the floor and the upload record. A removal renames the floor and the image.
     const call = `call=rename:${1 + below(phase === "committing" ? 3 : 2)}`;
     when(chance(1, 2) ? 0 : below(3), crash, call);
   } else when(below(3), crash);
@@ -254,7 +270,10 @@ function spoiling({ when, host, kind, below, chance }: Aim): void {
 const HOUR = 3_600;
 const YEAR = 8_766 * HOUR;
 
-/** Seconds, hours or years, forward or back, as far as before 1970; in seconds. */
+/**
+ * Returns a random clock step in seconds. It may be seconds, hours or years in either direction, and may go back before
+ * 1970.
+ */
 export function stepOf({ below, chance }: Dice): number {
   const [least = 1, most = 2] = [
     [1, 300],

@@ -1,9 +1,12 @@
-/** In some plans servers try an upload one after the other. */
+/** Turns the last ordinary upload of some scenarios into a canary rollout. */
 import { chance, type Prng, shuffle } from "../../kernel/prng.ts";
 import { deedOf, type Line, type UploadVerb } from "../script/script.ts";
 
-const TRIED = 2; // one in so many plans that allow it
-/** What servers and lines may do beside it: each server of a step has to come back as what it was. */
+const TRIED = 2; // One in this many eligible scenarios gets a canary rollout.
+/**
+ * Verbs that are compatible with a canary rollout, which needs every canary server to recover with its identity and
+ * data.
+ */
 const ALLOWED: readonly string[] = [
   "upload",
   "link",
@@ -54,7 +57,7 @@ export function withCanary(
   const canary = servers.length > 3 && chance(stream, 1, 2) ? [first, order.slice(1, 3)] : [first];
   return lines.map((line) => {
     if (line === last) return { ...line, verb: { ...(line.verb as UploadVerb), canary } };
-    // A client refuses to send such an upload where some server does not know how to wait.
+    // Never disable the `canary` feature, because the client refuses a canary upload unless every server supports it.
     const { verb } = line;
     if (verb.kind !== "disable") return line;
     return { ...line, verb: { ...verb, features: verb.features.filter((feature) => feature !== "canary") } };

@@ -1,6 +1,6 @@
 /**
- * Runs with auto-clean: rules that let images become old within a run, several images of one base directory, keep lists
- * that are written and break, servers that keep everything, and old signatures that come again.
+ * Generates scenarios with auto-clean. They use retention rules short enough to expire images within a run, keep lists
+ * that change or break, servers that keep everything, and replays of old signatures.
  */
 import { CLEAN_RULES, type CleanRules } from "../script/retention-rules.ts";
 import { KEEP_FORMS } from "../script/keep-lists.ts";
@@ -10,7 +10,7 @@ import { MILLISECOND, SECOND } from "../world/timeline.ts";
 
 const DAY_SECONDS = 86_400;
 const CRASHES = ["weak", "ordered", "kept"];
-export const CLEAN = 8; // one in so many runs removes images
+export const CLEAN = 8; // One in this many runs enables auto-clean.
 
 export function drawRules({ below, one, chance }: Draws): CleanRules {
   const min = 1 + below(2);
@@ -22,21 +22,22 @@ export function addClean(all: Plan, rules: CleanRules): void {
   const dice = diceOf(plan, "clean", "more");
   const { add, servers, uploads, paths, one, below, chance, ms, moment } = dice;
   const known = { old: null, key: "known" } as const;
-  // Signed at the time of one that may be gone by now, or before: sent again, and it has to stay away.
+  // Replay an upload with its original timestamp or an earlier one. If the image has been removed, it must not come
+  // back.
   for (let nth = 1 + below(2); nth > 0; nth--) {
     const { at, verb } = one(uploads);
     const later = at + (8 + below(22)) * SECOND;
     const skew = verb.skew - (later - at) - below(2) * SECOND;
     add(later, { ...verb, ...known, client: `c${70 + nth}`, skew, to: [one(servers)] });
   }
-  // Back to an earlier version, before the next look at what has become old: it stays as old as it was.
+  // Roll back to an earlier version before the next retention check. The rollback must not reset the image's age.
   const last = Math.max(...uploads.map(({ at }) => at));
   const earlier = uploads.filter(({ at }) => at < last);
   if (earlier.length > 0 && chance(2, 3)) {
     const { verb } = one(earlier);
     add(last + ms(300, 6_000), { ...verb, ...known, client: "c78" });
   }
-  // An image of a time when the others are old.
+  // Upload an image late in the run, when the other images have already expired.
   if (chance(1, 2)) {
     const { verb } = one(uploads);
     add((15 + below(12)) * SECOND, { ...verb, ...known, client: "c79" });
@@ -49,24 +50,24 @@ export function addClean(all: Plan, rules: CleanRules): void {
   addAbsence(diceOf(plan, "clean", "away"));
   addChanges(diceOf(plan, "clean", "changes"), rules);
   if (rules.list) addListed(diceOf(plan, "clean", "listed"));
-  // Around the second look at what has become old, and the one after it.
+  // Crash a server around its second or third retention check.
   if (chance(1, 2)) {
     const [host, at] = [one(servers), (19 + 10 * below(2)) * SECOND + ms(0, 2_500)];
     add(at, `crash ${host} disk=${one(CRASHES)}`);
     add(at + ms(0, 2_000), `start ${host}`);
-    // The restarted server may have removed the image before: it has to know.
+    // Replay an old upload after the restart. If the server removed that image earlier, it must remember the removal.
     const [{ at: signed, verb }, again] = [one(uploads), at + ms(2_000, 3_000)];
     if (chance(1, 2))
       add(again, { ...verb, ...known, skew: verb.skew - (again - signed), client: "c75", to: [host] });
   }
-  // The disk fails while an image goes, after it is out of sight, and perhaps still at the next start.
+  // Fail the disk during a removal, after the tree has been hidden. The failure may last until the next start.
   if (chance(1, 2)) {
     const host = one(servers);
     const when = `when ${host} removing call=rename:2`;
     add(BEGIN, `${when} fail ${host} ${one(["sync", "unlink", "*"])} io count=${one([1, 2, 3, 1_000])}`);
     if (chance(1, 2)) add(BEGIN, `${when} crash ${host} disk=${one(CRASHES)}`, `${when} +1s start ${host}`);
   }
-  // Between the steps of a removal: after the rename of the floor or the image, or about there.
+  // Crash between the steps of a removal, at or near the rename of the floor or of the image.
   if (chance(1, 3)) {
     const [host, call] = [one(servers), chance(1, 2) ? `rename:${1 + below(2)}` : `*:${12 + below(14)}`];
     const when = `when ${host} removing nth=${1 + below(2)} call=${call}`;
@@ -74,7 +75,7 @@ export function addClean(all: Plan, rules: CleanRules): void {
   }
 }
 
-/** A removed image is named by the keep list later, and comes back from a server that has kept it. */
+/** Adds a removed image to the keep list, so that it must be fetched again from a server that still has it. */
 function addListed({ add, servers, paths, some, below, chance }: Dice): void {
   if (!chance(1, 4)) return;
   const [host = "n1", other = "n2"] = some(servers, 2);
@@ -84,11 +85,14 @@ function addListed({ add, servers, paths, some, below, chance }: Dice): void {
   add(at + (6 + below(4)) * SECOND, `restart ${host}`);
 }
 
-/** Lists and rules that change while an image goes and others wait for their turn, and a list that gets more names. */
+/**
+ * Changes the keep list or the rules while one removal is running and others are queued, and grows a keep list step by
+ * step.
+ */
 function addChanges(dice: Dice, rules: CleanRules): void {
   const { add, servers, uploads, paths, one, below, chance } = dice;
   if (!chance(1, 2)) return;
-  // More than go at once.
+  // Upload more images than a server removes concurrently.
   const { verb } = one(uploads);
   const base = verb.path.slice(0, verb.path.lastIndexOf("/"));
   const small = { ...verb, files: 0, bytes: 1, old: null, skew: 0, key: "known" } as const;
@@ -101,12 +105,12 @@ function addChanges(dice: Dice, rules: CleanRules): void {
     });
   const host = one(servers);
   const when = `when ${host} removing`;
-  // The disk fails while a removal is ended by the next start.
+  // Crash during a removal, and fail the disk when the next start tries to finish it.
   if (chance(1, 3)) {
     const deeds = [`crash ${host} disk=kept`, `fail ${host} unlink io count=1000`, `+1s start ${host}`];
     return add(BEGIN, ...deeds.map((deed) => `${when} call=rename:1 ${deed}`));
   }
-  // Or at its first step, or behind the last one.
+  // Fail the disk at the first step of a removal, or after the last step.
   if (chance(1, 2)) {
     const last = `${when} call=unlink:${1 + below(2)} fail ${host} sync io`;
     add(BEGIN, chance(1, 2) ? `${when} fail ${host} rename io` : last);
@@ -120,13 +124,13 @@ function addChanges(dice: Dice, rules: CleanRules): void {
   const [at, form] = [(4 + below(12)) * SECOND, one(KEEP_FORMS)];
   for (const nth of [1, 2, 3])
     add(at + nth * SECOND, `keep ${host} ${paths.slice(0, nth).join()} as=${form}`);
-  // The last name is cut, and what is left of it is the name of another image.
+  // Truncate the last name in the keep list, so that the remainder is the name of another image.
   add(BEGIN, { ...small, client: "c48", path: `${base}/w1x`, content: 408 });
   add(at + 4 * SECOND, `keep ${host} ${base}/w1x`);
   add(at + 5 * SECOND, `keep ${host} ${base}/w1x as=cut`);
 }
 
-/** A server starts after its last run by more than a month, as its clock shows it, and has the time for two looks. */
+/** Restarts a server with its clock more than a month ahead, and runs long enough for two retention checks. */
 function addAbsence({ add, servers, one, below, chance }: Dice): void {
   if (!chance(1, 6)) return;
   const [host, at] = [one(servers), (8 + below(8)) * SECOND];
@@ -136,7 +140,10 @@ function addAbsence({ add, servers, one, below, chance }: Dice): void {
   add(at + 30 * SECOND, { kind: "run" });
 }
 
-/** So late that old copies of packets come meanwhile: what the rules have kept goes, since there is something newer. */
+/**
+ * Uploads newer images late in a long run, so that retained images are removed while stale duplicate packets are
+ * arriving.
+ */
 export function addLate({ add, servers, uploads, one }: Dice, at: number): void {
   const host = one(servers);
   for (const nth of [1, 2]) {
@@ -148,7 +155,7 @@ export function addLate({ add, servers, uploads, one }: Dice, at: number): void 
   add(at, `when ${host} removing hang ${host} * for=3s`);
 }
 
-/** A line with `keep`; without `host`, for a drawn one or for all. */
+/** Returns a random `keep` line. If `host` is omitted, the line applies to a random server or to all servers. */
 export function drawKeep(
   { servers, one, some, below, chance }: Dice,
   paths: readonly string[],

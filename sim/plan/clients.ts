@@ -1,6 +1,6 @@
 /**
- * Clients that upload, as plans draw them besides the uploads of each run: one uploads a changed directory again, and one has
- * troubles, where its disk fails or is slow, or what servers send it is damaged.
+ * Generates uploads that exercise the client: repeated uploads with a digest cache, a source directory that changes or
+ * is empty, a client that is killed halfway, and faults on the client's disk or link.
  */
 import { below, chance, type Prng } from "../../kernel/prng.ts";
 import { SMALL_CHANGES } from "../disk/content.ts";
@@ -8,11 +8,11 @@ import { one } from "./dice.ts";
 import type { UploadVerb, Verb } from "../script/script.ts";
 import { MILLISECOND } from "../world/timeline.ts";
 
-const CACHED = 15; // one in so many runs has a client that keeps digests
-const CHANGING = 3; // one in so many runs with faults has a client whose source changes during the scan
-const EMPTY = 24; // one in so many runs has one whose directory is empty
-const HALF = 2; // one in so many runs without other faults has a client that ends half way
-const TROUBLED = 14; // one in so many runs has such a client
+const CACHED = 15; // One in this many runs has a client with a digest cache.
+const CHANGING = 3; // One in this many runs with faults has a client whose source changes during the scan.
+const EMPTY = 24; // One in this many runs has a client with an empty source directory.
+const HALF = 2; // One in this many fault-free runs has a client that is killed halfway.
+const TROUBLED = 14; // One in this many runs injects a fault into a client.
 
 export type ClientOptions = {
   readonly draw: (...identity: readonly string[]) => Prng;
@@ -27,7 +27,7 @@ export function addCached({ draw, uploads, add }: ClientOptions): void {
   const { confirm: _, ...plain } = verb;
   let time = at;
   for (let nth = 1; nth <= 2 + below(stream, 2); nth++) {
-    // Of fewer files no digests are kept.
+    // The client caches digests only for directories with at least 256 files.
     const files = 256 + below(stream, 40);
     const path = plain.mode === "append" ? `${plain.path}c${nth}` : `${plain.path}c`;
     const content = 60 + nth;
@@ -37,14 +37,18 @@ export function addCached({ draw, uploads, add }: ClientOptions): void {
   }
 }
 
-/** Another job switches the branch while a client scans its source, once or repeatedly. Some clients have a digest cache. */
+/**
+ * Adds an upload whose source directory switches content during the scan, once or repeatedly. Some of these clients
+ * have a digest cache.
+ */
 export function addChanging({ draw, uploads, add }: ClientOptions): void {
   const stream = draw("changing");
   if (!chance(stream, 1, CHANGING)) return;
   const { at, verb } = one(stream, uploads);
   const { confirm: _, ...plain } = verb;
   const bits = below(stream, 2 ** SMALL_CHANGES.bits);
-  // Few differences: any changed file content already fails its digest, and would hide a missed name or link.
+  // Keep the differences small, because any changed file already fails its digest check and would mask an undetected
+  // name or link change.
   const flipped = (1 << below(stream, SMALL_CHANGES.bits)) | (1 << below(stream, SMALL_CHANGES.bits));
   const isCached = plain.mode === "replace" && chance(stream, 1, 6);
   const sizes = isCached
@@ -58,7 +62,7 @@ export function addChanging({ draw, uploads, add }: ClientOptions): void {
   add(at + 1_500 * MILLISECOND, { ...upload, content: SMALL_CHANGES.from + bits, other, switches, every });
 }
 
-/** A build has failed and left an empty directory, which must not take the place of the image. */
+/** Adds an upload of an empty directory, as after a failed build. It must not replace the existing image. */
 export function addEmpty({ draw, uploads, add }: ClientOptions): void {
   const stream = draw("empty");
   if (!chance(stream, 1, EMPTY)) return;
@@ -68,7 +72,9 @@ export function addEmpty({ draw, uploads, add }: ClientOptions): void {
   add(later, { ...plain, client: "c74", content: 0, files: 0, old: null, skew: 0, isEmpty: true });
 }
 
-/** A client names all servers, and sends a large image to more of them than others. */
+/**
+ * Adds a large upload that names every server, so that the client sends to more servers than it does for small images.
+ */
 export function addToAll({
   draw,
   servers,
@@ -83,7 +89,10 @@ export function addToAll({
   add(later, { ...plain, ...large, client: "c84", old: null, skew: 0, key: "known", to: servers });
 }
 
-/** A client ends half way, and nothing else goes wrong: some time later its path takes another image. */
+/**
+ * Adds a client that is killed halfway through an otherwise fault-free upload, and a later upload of another image to
+ * the same path.
+ */
 export function addHalf({
   draw,
   servers,
@@ -99,7 +108,8 @@ export function addHalf({
     client: "c55",
     path: `${plain.path}h`,
     content: 55,
-    // What a killed program has handed to its system still arrives.
+    // Use a large image, because data that a killed process has already passed to the operating system is still
+    // delivered.
     files: 6,
     bytes: 1_000_000,
     mode: "append",
@@ -123,7 +133,7 @@ export function addClientTrouble({ draw, uploads, add }: ClientOptions): void {
   const server = one(stream, verb.to);
   switch (below(stream, 4)) {
     case 0: {
-      // While it reads its directory.
+      // Fail a disk call while the client scans its directory.
       const call = one(stream, [
         "list",
         "stat",
@@ -136,7 +146,7 @@ export function addClientTrouble({ draw, uploads, add }: ClientOptions): void {
       return add(at - MILLISECOND, { kind: "fail", host, call, code, count: 1 + below(stream, 3) });
     }
     case 1: {
-      // While it sends it.
+      // Fail a disk call while the client sends blocks.
       const call = one(stream, ["open_file", "read"] as const);
       const deed = { kind: "fail", host, call, code: "io", count: 1 + below(stream, 40) } as const;
       return add(at, { kind: "when", host: server, phase: "fetching", nth: 1, call: null, delay: 0, deed });

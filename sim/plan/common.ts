@@ -1,8 +1,8 @@
-/** The usual faults of networks, processes, clocks and disks. About half of all runs have each kind. */
+/** Generates the common network, process, clock and disk faults. Each kind appears in about half of all runs. */
 import { FAILING_CALLS, FAILING_CODES } from "../script/script.ts";
 import type { Dice } from "./dice.ts";
 
-/** How many faults of the kind a run has at most, and the lines of one. */
+/** For each kind of fault: the maximum number per run, and a function that adds one occurrence. */
 export const COMMON: Readonly<Record<string, readonly [most: number, lines: (dice: Dice) => void]>> = {
   loss: [2, linked(({ below }) => `loss=${1 + below(30)}/100`)],
   dup: [2, linked(({ below }) => `dup=${1 + below(20)}/100 late=${1 + below(20_000)}ms`)],
@@ -35,7 +35,10 @@ export const COMMON: Readonly<Record<string, readonly [most: number, lines: (dic
   ],
 };
 
-/** Of some traffic: of one pair, of one host to all or from all, or everything. */
+/**
+ * Returns a generator that applies a link fault to one pair of hosts, to all traffic to or from one host, or to all
+ * traffic.
+ */
 function linked(options: (dice: Dice) => string): (dice: Dice) => void {
   return (dice) => {
     const { add, servers, some, chance, moment } = dice;
@@ -63,7 +66,10 @@ function crash({ add, servers, one, chance, moment, lasting }: Dice): void {
   add(at + lasting(), `start ${host}`);
 }
 
-/** A client mostly in the middle of its upload, and seldom: what it brought may be nowhere. A server at any time. */
+/**
+ * Kills or restarts a server at a random time. Rarely, it kills a client in mid-upload instead, which may leave no
+ * complete copy of the image.
+ */
 function kill({ add, servers, busy, one, chance, ms, moment, lasting }: Dice): void {
   if (chance(1, 200)) return add((busy[0] ?? 0) + ms(0, 150), "crash c1 disk=kept");
   const [host, at] = [one(servers), moment()];
@@ -82,7 +88,7 @@ function fail({ add, servers, busy, one, below, chance, moment }: Dice): void {
   const [host, at, call] = [one(servers), moment(), one(FAILING_CALLS)];
   const how = `${one(FAILING_CODES)} count=${1 + below(3)}`;
   if (!chance(1, 2)) return add(at, `fail ${host} ${call} ${how}`);
-  // In the middle of a download: most of its calls write blocks.
+  // Trigger the failure in the middle of a download, where most disk calls write blocks.
   const when = `when ${host} fetching call=*:${1 + below(80)}`;
   add(one(busy), `${when} fail ${host} * ${how}`);
 }

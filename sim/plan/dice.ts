@@ -1,26 +1,33 @@
-/** What the tables of faults share: what is known of a plan, and draws from one stream. A fault adds lines of script text. */
+/**
+ * The context that all fault generators share: the scenario so far, and random helpers that draw from one stream.
+ * Generators add faults as lines of script text.
+ */
 import { below, chance, type Prng, sample, shuffle } from "../../kernel/prng.ts";
 import { Words } from "../script/parse-words.ts";
 import { parseVerb, type UploadVerb, type Verb, VERBS } from "../script/script.ts";
 import { MILLISECOND } from "../world/timeline.ts";
 
+/** The scenario that is being generated. `draw` returns the random stream for a named decision. */
 export type Plan = {
   readonly draw: (...identity: readonly string[]) => Prng;
   readonly servers: readonly string[];
-  /** The one server whose copies get lost or damaged: of what all lose, nothing can be judged. */
+  /**
+   * The only server whose data is lost or corrupted. If every copy were destroyed, there would be nothing left to
+   * check.
+   */
   readonly victim: string;
-  /** The first uploads, before any fault was drawn. */
+  /** The initial uploads, which are generated before any fault. */
   readonly uploads: readonly { readonly at: number; readonly verb: UploadVerb }[];
   readonly paths: readonly string[];
-  /** When they begin. */
+  /** Start times of the initial uploads, in microseconds. */
   readonly busy: readonly number[];
   readonly levels: number;
   readonly append: boolean;
-  /** Images are removed. */
+  /** True if the cluster has auto-clean enabled. */
   readonly cleaned: boolean;
-  /** Nothing goes wrong. */
+  /** True if the scenario must contain no faults. */
   readonly calm: boolean;
-  /** Adds lines at a time, in microseconds. */
+  /** Adds lines to the script at the time `at`, in microseconds. */
   readonly add: (at: number, ...lines: readonly (Verb | string)[]) => void;
   readonly moment: (stream: Prng) => number;
   readonly lasting: (stream: Prng) => number;
@@ -32,26 +39,26 @@ export type Draws = {
   readonly one: <const T>(items: readonly T[]) => T;
   readonly some: <T>(items: readonly T[], count: number) => readonly T[];
   readonly mixed: <T>(items: readonly T[]) => readonly T[];
-  /** From `least` milliseconds to less than `more` above that, in microseconds. */
+  /** Returns a random duration of `least` to `least + more` milliseconds (exclusive), expressed in microseconds. */
   readonly ms: (least: number, more: number) => number;
 };
 
-export type Dice = Omit<Plan, "moment" | "lasting"> &
+export type Dice = Omit<Plan, "randomTime" | "randomDuration"> &
   Draws & {
-    /** When a fault comes, and how long it lasts, in microseconds. */
+    /** These two functions return a random start time and a random duration for a fault, in microseconds. */
     readonly moment: () => number;
     readonly lasting: () => number;
   };
 
-/** What a story may draw. */
+/** The random helpers that a scenario template can use. */
 export type Draw = {
-  /** Some time from here on, as the time of a line. */
+  /** Returns the prefix `at TIME` of a script line, with a small random delay added to `ms`. */
   readonly at: (ms: number) => string;
   readonly below: (bound: number) => number;
   readonly one: (...words: readonly string[]) => string;
 };
 
-/** An entry of a table: one in `each` runs has the fault. `host` and `at` are drawn for it. */
+/** An entry in a fault table. One in `each` runs has the fault, with a random `host` and time `at`. */
 export type Fault<More = object> = {
   readonly each: number;
   readonly lines: (dice: Dice & More & { readonly host: string; readonly at: number }) => void;
@@ -86,7 +93,7 @@ export function one<T>(stream: Prng, items: readonly T[]): T {
   return items[below(stream, items.length)] as T;
 }
 
-/** Throws if the text is wrong: that is a mistake in a table. */
+/** Parses one verb. Throws on a syntax error, which indicates a bug in a generator. */
 export function verbOf(text: string): Verb {
   const words = new Words(text);
   const verb = parseVerb(words, VERBS);

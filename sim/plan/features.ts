@@ -1,18 +1,18 @@
 /**
- * Clusters in which some servers and clients are without a feature, as while an operator exchanges one program after the
- * other. That is no fault: all that is promised holds there, too.
+ * Generates clusters in which some servers and clients lack protocol features, as during a rolling upgrade. This is not
+ * a fault, so all invariants must still hold.
  */
 import { FEATURES, type Features } from "../../kernel/features/feature.ts";
 import { below, chance, type Prng } from "../../kernel/prng.ts";
 import type { Verb } from "../script/script.ts";
 
-export const MIXED = 3; // one in so many runs has them
+export const MIXED = 3; // One in this many runs has mixed protocol features.
 
 export type MixOptions = {
   readonly draw: (...identity: readonly string[]) => Prng;
   readonly servers: readonly string[];
   readonly clients: readonly string[];
-  /** No server is started anew. */
+  /** True for a fault-free run, in which no server is restarted. */
   readonly calm: boolean;
   readonly moment: (stream: Prng) => number;
   readonly add: (at: number, verb: Verb) => void;
@@ -25,7 +25,7 @@ export function addMixed({ draw, servers, clients, calm, moment, add }: MixOptio
   }
   const stream = draw("features", "exchanged");
   if (calm || !chance(stream, 1, 2)) return;
-  // The program of a server is exchanged while it has connections.
+  // Restart one server with a different set of features while it has open connections.
   const host = servers[below(stream, servers.length)] as string;
   const at = moment(stream);
   add(at, { kind: "disable", host, features: drawDisabled(stream) });

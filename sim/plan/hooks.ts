@@ -1,14 +1,16 @@
-/** Commands of the operator in a plan: what they refuse, how long they take, and servers that end while one runs. */
+/**
+ * Generates the hooks of a scenario: which versions they reject, their timeout, and crashes while a hook is running.
+ */
 import { chance as drawn } from "../../kernel/prng.ts";
 import type { HookRules } from "../script/hook-rules.ts";
 import { deedOf, type Line } from "../script/script.ts";
 import { SECOND } from "../world/timeline.ts";
 import { type Dice, diceOf, type Plan } from "./dice.ts";
 
-export const HOOKED = 4; // one in so many runs has them
-const CHANGED = 3; // in one of so many of these a server loses them for a while
+export const HOOKED = 4; // One in this many runs has hooks.
+const CHANGED = 3; // In one in this many runs with hooks, a server's hooks are temporarily removed.
 
-/** In a calm plan no command fails, and all are quick. */
+/** Returns random hook rules and adds related faults. In a fault-free scenario, every hook succeeds quickly. */
 export function addHooks(plan: Plan, lines: readonly Line[]): HookRules {
   const { draw, servers, cleaned, calm, add } = plan;
   const which = diceOf(plan, "hooks", "rules").below(4);
@@ -55,7 +57,7 @@ function addEnds({ add, servers, some, below, chance, moment, lasting }: Dice): 
   }
 }
 
-/** The operator takes the commands of a running server away, at any time or while one runs, and mostly gives them back. */
+/** Removes a running server's hooks, at a random time or while one is running, and usually restores them later. */
 function addChanges({ add, servers, some, chance, moment, lasting }: Dice): void {
   if (!chance(1, CHANGED)) return;
   const [[host = "n1"], at] = [some(servers, 1), moment()];
@@ -64,8 +66,8 @@ function addChanges({ add, servers, some, chance, moment, lasting }: Dice): void
 }
 
 /**
- * A server without a check has a version that another one has refused, and offers it. That one gets a version from before, and starts
- * again: it must know what it has refused.
+ * Tests that a server remembers a rejected version. A server without a check hook keeps offering that version, while
+ * the rejecting server receives an older version and restarts.
  */
 function addRefused(
   { add, servers, some, chance, ms }: Dice,

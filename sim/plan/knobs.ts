@@ -1,10 +1,11 @@
 /**
- * Bounds of the kernel that are small or large in some runs, as FoundationDB's knobs: what happens only beyond a bound, or
- * after minutes, then happens in a run of seconds. They stand in the script, so that shrinking and replay keep them.
+ * Randomly overrides kernel limits with small or large values, like FoundationDB's knobs. Behaviour that normally needs
+ * a large load or several minutes then occurs within seconds. The overrides are part of the script, so shrinking and
+ * replay preserve them.
  *
- * The values keep all that the oracles count by. Left out are bounds that are promises themselves (`futureSkewMs`,
- * `sourceLostMs`, `silentAfterMs`, `silentAsksMax`, `retryMs`), and those of more servers than a run has (`peersMax`,
- * `quietFanout`).
+ * The values must not invalidate the oracles' assumptions. We never override limits that are guarantees themselves
+ * (`futureSkewMs`, `sourceLostMs`, `silentAfterMs`, `silentAsksMax`, `retryMs`), or that matter only in larger clusters
+ * (`peersMax`, `quietFanout`).
  */
 import { DEFAULT_LIMITS, type Limits } from "../../kernel/config.ts";
 import { below, chance, type Prng } from "../../kernel/prng.ts";
@@ -12,7 +13,7 @@ import { below, chance, type Prng } from "../../kernel/prng.ts";
 export type Knobs = Readonly<Partial<Record<keyof Limits, number>>>;
 
 export const LIMIT_NAMES = Object.keys(DEFAULT_LIMITS) as readonly (keyof Limits)[];
-/** As large as a time or a size may be in a script. */
+/** The largest time or size that a script may set as a limit. */
 export const LIMIT_MAX = 1e12;
 
 const VALUES: Readonly<Partial<Record<keyof Limits, readonly number[]>>> = {
@@ -42,7 +43,7 @@ const VALUES: Readonly<Partial<Record<keyof Limits, readonly number[]>>> = {
   followBlocksMin: [0, 3],
   movedBytesMin: [1, 70_000],
   sampledAfterBytes: [1, 20_000],
-  sourcesMax: [2, 4], // half of them are for clients
+  sourcesMax: [2, 4], // Half of the block sources are reserved for clients.
   requestMs: [4_000],
   indexFetchMs: [20_000],
   retryMsMax: [5_000],
@@ -56,14 +57,14 @@ const VALUES: Readonly<Partial<Record<keyof Limits, readonly number[]>>> = {
   abandonMs: [60_000],
   pendingUploadsMax: [32],
   watchesPerConnMax: [1],
-  requestsPerConnMax: [40], // a client that reads has 32 open at once
+  requestsPerConnMax: [40], // A reading client keeps 32 requests in flight.
   indexCacheBytesMax: [1, 2_000],
   downloadIndexBytesMax: [1],
   baseDirsInPacketMax: [1, 2],
   spareEntriesMin: [1, 4],
 };
 
-const EACH = 5; // one in so many bounds is another one, in a run that has any
+const EACH = 5; // In a run with overrides, each limit is overridden with a probability of one in this many.
 
 export function drawKnobs(stream: Prng): Knobs {
   const drawn: Partial<Record<keyof Limits, number>> = {};
@@ -74,7 +75,7 @@ export function drawKnobs(stream: Prng): Knobs {
   return drawn;
 }
 
-/** `gossipFanout=2 blocksTogether=1`, in the order in which the kernel names them. */
+/** Formats overrides like `gossipFanout=2 blocksTogether=1`, in the order of `DEFAULT_LIMITS`. */
 export function printKnobs(knobs: Knobs): string {
   return LIMIT_NAMES.flatMap((name) => (knobs[name] === undefined ? [] : [`${name}=${knobs[name]}`])).join(
     " ",

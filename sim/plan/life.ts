@@ -1,14 +1,18 @@
-/** Lines of `script/life.ts` as plans draw them: what servers live through without any harm being meant. */
+/**
+ * Generates routine operational events, such as reloads, key changes and full disks. Most use the verbs of
+ * `script/life.ts`.
+ */
 import { chance as drawn } from "../../kernel/prng.ts";
 import { NOT_TEXT } from "../disk/content.ts";
 import { type Dice, diceOf, type Fault, fault, type Plan, yesNo } from "./dice.ts";
 import { MILLISECOND, SECOND } from "../world/timeline.ts";
 
-/** `hasCore`: not all servers are healed. */
+/** Adds random operator actions to a scenario. `hasCore` is true if only some of the servers recover at the end. */
 export function addLife(plan: Plan, hasCore: boolean): void {
   for (const [kind, { each, lines }] of Object.entries(LIFE)) {
     const isHarmless = kind === "look" || kind === "record";
-    // What is not healed never shows that it can.
+    // Skip non-UTF-8 names if some servers never recover, because those servers could never confirm that they support
+    // such names.
     if (kind === "bytes" && hasCore) continue;
     if ((!isHarmless && (plan.calm || plan.cleaned)) || !drawn(plan.draw("life", kind), 1, each)) continue;
     const dice = diceOf(plan, "life", kind, "1");
@@ -16,14 +20,14 @@ export function addLife(plan: Plan, hasCore: boolean): void {
   }
 }
 
-/** What takes copies away is rarer, since it often leaves nothing to be judged. */
+/** The table of operator actions. Those that destroy data are rarer, because they often leave nothing to check. */
 const LIFE: Readonly<Record<string, Fault>> = {
   reload: fault(8, (dice) => {
     const { add, at, host, uploads, levels, append, one, chance, lasting } = dice;
     const change = drawChange(dice);
     add(at, `reload ${host} ${change}`);
     if (change.startsWith("levels=")) {
-      // Below or above an image that was there before, which stays.
+      // Upload to a path below or above an existing image, which must survive.
       const { verb } = one(uploads);
       const path = levels === 1 ? `${verb.path}/x` : verb.path.slice(0, verb.path.lastIndexOf("/"));
       add(at + lasting() / 4, { ...verb, client: "c54", path, old: null, to: [host] });
@@ -31,7 +35,8 @@ const LIFE: Readonly<Record<string, Fault>> = {
     if (chance(3, 4))
       add(at + lasting(), `reload ${host} directory=yes append=${yesNo(append)} levels=${levels}`);
   }),
-  // At all servers, or one is forgotten or alone; and later ones have the files of the others.
+  // Change a key on all servers or on only one, and sometimes restore it. A server that joins later gets the
+  // cluster-wide keys.
   keys: fault(8, (dice) => {
     const { add, at, host, servers, chance, lasting } = dice;
     const [key, term, where] = [chance(1, 3) ? "known" : "second", drawTerm(dice), chance(1, 3) ? host : "*"];
@@ -41,14 +46,14 @@ const LIFE: Readonly<Record<string, Fault>> = {
     if (term.endsWith("us") || chance(1, 2))
       add(later + 5 * SECOND, `join n${servers.length + 5} peers=${servers.join()}`);
   }),
-  // Before anything is uploaded, or at a path to which an image comes later.
+  // Create a foreign directory, either before any upload or at a path that receives an image later.
   put: fault(14, ({ add, host, uploads, one, chance, ms, lasting }) => {
     const { at, verb } = one(uploads);
     if (chance(1, 2)) return add(ms(1_000, 400), `put ${host} images ${verb.path}`);
     add(at, `put ${host} images ${verb.path}p`);
     add(at + lasting(), { ...verb, client: "c52", path: `${verb.path}p`, old: null });
   }),
-  // Inside an image that is then replaced, uploaded again, or left alone.
+  // Mount a volume inside an image, which is then replaced, uploaded again, or left alone.
   mount: fault(10, (dice) => {
     const { add, host, uploads, one, chance, lasting } = dice;
     const { at, verb } = one(uploads);
@@ -73,29 +78,31 @@ const LIFE: Readonly<Record<string, Fault>> = {
     const [disk, only] = [chance(2, 3) ? "old" : "empty", chance(4, 5) ? "images" : "indexes"];
     if (disk === "old") add(at, `save ${victim}`);
     const crashAt = at + SECOND + lasting();
-    // Half of them are stopped in order first, as by an operator that restores a backup.
+    // In half of the cases, stop the server cleanly first, as an operator would before restoring a backup.
     if (chance(1, 2)) add(crashAt - SECOND / 2, `restart ${victim}`);
     add(crashAt, `crash ${victim} ${only}=${disk}`);
     add(crashAt + lasting(), `start ${victim}`);
   }),
-  // All its life a file system cannot be synced at once, as that of NFS or FUSE.
+  // Make `syncfs` unsupported for the whole run, as on NFS or FUSE.
   system: fault(6, ({ add, host, servers, chance }) => {
     for (const each of chance(1, 2) ? servers : [host])
       add(SECOND, `fail ${each} sync_file_system unsupported count=1000000`);
   }),
-  // The faults last longer than anything else does.
+  // Extend the run, so that active faults outlast all other activity.
   late: fault(14, ({ add, below }) => add((30 + below(60)) * SECOND, { kind: "run" })),
   look: fault(3, ({ add, servers, moment }) => servers.forEach((each) => add(moment(), `look ${each}`))),
-  // A machine with several addresses: which one its datagrams have is for its system to say, and changes.
+  // Change the source address of a server's datagrams, as the operating system may do on a host with several addresses.
   speak: fault(14, ({ add, host, below, moment }) => {
     for (let nth = 1 + below(3); nth > 0; nth--) add(moment(), `speak ${host} from=${below(4)}`);
   }),
-  // A file whose name is not UTF-8: servers take it when all others have shown that they can. Beside one of 0.6.12 none takes it.
+  // Upload a file name that is not UTF-8. Servers accept it only once all peers have shown support, so never alongside
+  // a 0.6.12 server.
   bytes: fault(14, ({ add, at, host, uploads, one, below, chance }) => {
     const [{ verb }, content] = [one(uploads), NOT_TEXT + below(10)];
     if (chance(1, 2)) {
       add(0, `config ${host} old=yes`);
-      // The page of a server that is not heard says less of it.
+      // Sometimes drop all of the old server's datagrams, because status pages have less information about a silent
+      // peer.
       if (chance(1, 4)) {
         add(at, `link ${host}>* loss=1/1`);
         add(at + 90 * SECOND, { kind: "run" });
@@ -104,14 +111,14 @@ const LIFE: Readonly<Record<string, Fault>> = {
     add(at, { ...verb, client: "c53", path: `${verb.path}t`, content, old: null });
   }),
   folds: fault(14, ({ add, host }) => add(0, `config ${host} folds=yes`)),
-  // A client publishes every build: readers of the ones before are given a moment each.
+  // Upload many versions in quick succession. Readers of each replaced version must still get their grace period.
   versions: fault(40, ({ add, at, host, uploads, one }) => {
     const { verb } = one(uploads);
     const small = { ...verb, path: `${verb.path}n`, files: 1, bytes: 1, old: null, to: [host] };
     for (let nth = 0; nth < 12; nth++)
       add(at + nth * 130 * MILLISECOND, { ...small, client: `c${30 + nth}`, content: 200 + nth });
   }),
-  // A large image comes from other servers alone, over slow lines, and all connections break in the middle of it.
+  // Make a server download a large image only from its peers, over slow links, and reset all its connections midway.
   supply: fault(10, ({ add, at, host, servers, uploads, one, below, ms }) => {
     const [{ verb }, up, back] = [one(uploads), 500 + below(1_000), at + 5 * SECOND];
     const others = servers.filter((each) => each !== host);
@@ -125,14 +132,14 @@ const LIFE: Readonly<Record<string, Fault>> = {
   record: fault(6, ({ add, at, host }) => add(at, `record ${host}`)),
   names: fault(14, ({ add, at, host, servers, one, chance, ms }) => {
     const [name, leads] = [one(servers), one(["none", "both", "both"])];
-    // The page of a server of 0.6.12 has less on it.
+    // Sometimes make the peer a 0.6.12 server, whose status page has fewer fields.
     if (leads === "both" && chance(1, 2)) add(0, `config ${name} old=yes`);
     add(ms(1_000, 8_000), `names ${host} ${name}=${leads}`);
     add(at + 12 * SECOND, `names ${host} ${name}=one`);
   }),
 };
 
-/** An option of `reload`. */
+/** Returns a random option for the `reload` verb. */
 export function drawChange({ levels, append, one }: Dice): string {
   return one([
     "broken=yes",
@@ -143,13 +150,13 @@ export function drawChange({ levels, append, one }: Dice): string {
   ]);
 }
 
-/** What `keys` does to a key. */
+/** Returns a random key validity for the `keys` verb. */
 export function drawTerm({ at, one, ms }: Dice & { readonly at: number }): string {
   const end = `${at + ms(0, 5_000)}us`;
   return one(["no", "yes", "retired", end, end]);
 }
 
-/** The arguments of `mount`. */
+/** Returns random arguments for the `mount` verb. */
 export function drawVolume({ below }: Pick<Dice, "below">): string {
   const flags = `${below(2) === 0 ? " bind=yes" : ""}${below(5) === 0 ? " readonly=yes" : ""}`;
   return `${below(3) === 0 ? "hidden" : "visible"} nth=${below(24)}${flags}`;

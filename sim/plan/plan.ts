@@ -1,6 +1,9 @@
 /**
- * A script from a seed. Which kinds of fault a run has is itself drawn (a swarm: each kind in about half of the runs),
- * so that no kind always hides another. Each draw is keyed by what it decides.
+ * Generates the script for a seed.
+ *
+ * It uses swarm testing: each common kind of fault is enabled in only about half of the runs, so that no kind always
+ * masks another. Every random stream is keyed by the decision that it makes, which keeps decisions independent of each
+ * other.
  */
 import { withCanary } from "./canary.ts";
 import { below, chance, keyed, type Prng } from "../../kernel/prng.ts";
@@ -25,38 +28,41 @@ import { addVersions } from "./versions.ts";
 import { MILLISECOND, SECOND } from "../world/timeline.ts";
 
 const FAULTS_END = 25 * SECOND;
-/** One in so many runs lasts until second copies of datagrams are more than a minute old. */
+/** One in this many runs lasts long enough for duplicate datagrams to arrive more than a minute late. */
 const LONG = 20;
 const LONG_MICROS = 75 * SECOND;
-const CORE = 6; // one in so many runs heals a part of its servers
-const CALM = 16; // one in so many runs has no fault at all
-const BUSY = 5; // one in so many runs has servers that look only now and then what has come
+const CORE = 6; // In one in this many runs, only some of the servers recover at the end.
+const CALM = 16; // One in this many runs has no faults.
+const BUSY = 5; // In one in this many runs, servers poll for input at an interval.
 const TURNS = [100, MILLISECOND, 5 * MILLISECOND] as const;
-const CROWD_MIN = 200; // so many servers always do, which saves a third of the processor time
-const MANY = 100; // one in so many runs has more servers than one looks at at once
+const CROWD_MIN = 200; // Clusters of at least this size always batch their input, which saves a third of the CPU time.
+const MANY = 100; // One in this many runs has more servers than a server considers at once.
 const MANY_NODES = 18;
-const BESIDE = 24; // one in so many runs has servers with many directories
+const BESIDE = 24; // One in this many runs has many additional base directories.
 const BESIDE_MOST = 25;
 const BESIDE_FEW = 2;
-const ZONED = 4; // one in so many runs has zones
-const BOUNDED = 6; // one in so many runs has bounds of bandwidth
+const ZONED = 4; // One in this many runs has zones.
+const BOUNDED = 6; // One in this many runs has bandwidth limits.
 const RATE_MIN = 40_000;
-const KNOBBED = 5; // one in so many runs has other bounds than usual
-const FOLLOWING = 8; // one in so many runs has servers that follow each other whatever they fetch
-const FULL = 3; // one in so many of the runs with many uploads
-const NARROW = 2; // one in so many of the runs with several base directories
+const KNOBBED = 5; // One in this many runs overrides kernel limits.
+const FOLLOWING = 8; // In one in this many runs, servers exchange block availability (`Follow`) for images of any size.
+const FULL = 3; // One in this many runs with many uploads limits the memory for indexes.
+const NARROW = 2; // One in this many runs with several base directories gossips only one per packet.
 const READING = { scrubAfterMs: 3_000, scrubEveryMs: 5_000 };
 const COLLECTING = { indexCollectMs: 5_000, indexCollectBytes: 1 };
-const TICK = 100 * MILLISECOND; // times are drawn in these, and nudged by single milliseconds
+const TICK = 100 * MILLISECOND; // Random times are a multiple of this tick, plus a jitter in whole milliseconds.
 
-/** `asked`: a number of servers instead of a drawn one; the faults are of the same kinds and number. */
+/**
+ * Returns the script for a seed. `asked` overrides the number of servers, without changing the kinds or number of
+ * faults.
+ */
 export function planScript(seed: number, asked: number | null = null): Script {
   return (asked === null ? storyOf(seed) : null) ?? drawScript(seed, asked);
 }
 
 function drawScript(seed: number, asked: number | null): Script {
   const draw = (...identity: readonly string[]): Prng => keyed(seed, "plan", ...identity);
-  // Without any fault more is promised than with some.
+  // Some runs have no faults, because stronger invariants apply to them.
   const calm = chance(draw("calm"), 1, CALM);
   const isOn = (kind: string): boolean => !calm && chance(draw("swarm", kind), 1, 2);
   const shape = draw("shape");
@@ -79,11 +85,14 @@ function drawScript(seed: number, asked: number | null): Script {
   const uploads = lines.flatMap(({ at, verb }) => (verb.kind === "upload" ? [{ at, verb }] : []));
   const paths = uploads.map(({ verb }) => verb.path);
   const busy = lines.map(({ at }) => at);
-  /** Half of the faults come while an upload is spreading: little goes wrong in a cluster at rest. */
+  /**
+   * Returns a random time for a fault. Half fall just after an upload starts, because little can go wrong in an idle
+   * cluster.
+   */
   const moment = (stream: Prng): number =>
     chance(stream, 1, 2) ? one(stream, busy) + below(stream, 2_000) * MILLISECOND : anyMoment(stream);
   const victim = one(draw("victim"), servers);
-  const plan = {
+  const plan: Plan = {
     draw,
     servers,
     victim,
@@ -107,7 +116,7 @@ function drawScript(seed: number, asked: number | null): Script {
     addMixed({ draw, servers, clients, calm, moment, add });
   }
   if (rules !== null) addClean(plan, rules);
-  // Where images are removed, too few have one for more copies to get lost: nothing could be judged.
+  // With auto-clean, all servers must recover. Images have so few copies that losing more would leave nothing to check.
   const core = calm || cleaned ? undefined : drawCore(diceOf(plan, "core"));
   if (!calm) addRare(plan);
   addLife(plan, core !== undefined);
@@ -135,32 +144,34 @@ function drawScript(seed: number, asked: number | null): Script {
   const isBusy = !calm && chance(draw("busy"), 1, BUSY);
   const turn = nodes >= CROWD_MIN ? MILLISECOND : isBusy ? one(draw("busy", "turn"), TURNS) : null;
   const knobs = !calm && chance(draw("knobs"), 1, KNOBBED) ? drawKnobs(draw("knobs", "values")) : {};
-  // A run has few base directories: so that not all are named at once, a packet names fewer.
+  // Runs have few base directories, so lower the limit per gossip packet to keep them from all fitting into one.
   const isNarrow = levels > 1 && chance(draw("narrow"), 1, NARROW);
-  // And a few images at once take all the room for indexes.
+  // Lower the memory limit for indexes, so that a few concurrent downloads exhaust it.
   const isFull = uploads.length > 4 && chance(draw("full"), 1, FULL);
-  // Files of a run are smaller than those in which moved blocks are looked for.
+  // Lower the size threshold of the search for moved blocks, because simulated files are normally too small for it.
   const isMoved = chance(draw("moved"), 1, 2);
   const isFollowing = nodes === MANY_NODES || chance(draw("following"), 1, FOLLOWING);
-  // A client sends a large image to more servers than it sends others to.
+  // Add a large upload, for which the client sends to more servers than usual.
   if (isFollowing && !cleaned) addToAll({ draw, servers, uploads, add });
   const drawnLimits = {
     ...(isMoved ? { movedBytesMin: 1 } : {}),
-    // And their indexes are shorter than those that travel as differences.
+    // Lower the size threshold for sending an index as a delta, because simulated indexes are normally too small.
     ...(chance(draw("differences"), 1, 2) ? { differenceBytesMin: 1 } : {}),
-    // Nor do servers of most runs have so many blocks to fetch that they follow each other.
+    // Lower the block count above which servers exchange block availability, because simulated images are normally too
+    // small.
     ...(isFollowing ? { followBlocksMin: 0 } : {}),
     ...knobs,
     ...(isNarrow ? { baseDirsInPacketMax: 1 } : {}),
     ...(isFull ? { downloadIndexBytesMax: 1 } : {}),
   };
   const isWide = chance(draw("beside"), 1, BESIDE);
-  // A client that may read one directory alone is shown no other one.
+  // If a client may read only one base directory, add other directories to check that they stay hidden from it.
   const isGuarded = lines.some(({ verb }) => verb.kind === "read" && verb.key === "second");
   const isRotten = lines.some(({ verb }) => ["rot", "edit"].includes(deedOf(verb).kind));
-  // Damage is found within seconds where all images are read so often.
+  // If the script corrupts files, usually scrub often enough to find the damage within seconds.
   const read = isRotten && chance(draw("reading"), 2, 3) ? READING : {};
-  // And what a changed configuration leaves without an owner is collected.
+  // If the script reloads the configuration, usually collect indexes often, so that orphaned indexes are deleted within
+  // the run.
   const isReloaded = lines.some(({ verb }) => deedOf(verb).kind === "reload");
   const collected = isReloaded && chance(draw("collecting"), 2, 3) ? COLLECTING : {};
   const limits = { ...drawnLimits, ...read, ...collected };
@@ -184,12 +195,12 @@ function drawScript(seed: number, asked: number | null): Script {
       ...(hooks === null ? {} : { hooks }),
       ...(Object.keys(limits).length === 0 ? {} : { limits }),
     },
-    // Stable: what was added first stays first.
+    // The sort is stable, so lines with equal times keep the order in which they were added.
     lines: core === undefined && rules === null ? withCanary(draw("canary"), sorted, servers) : sorted,
   };
 }
 
-/** All that is uploaded takes a server some seconds. */
+/** Returns random bandwidth limits, if any, at which a server needs a few seconds to transfer all uploaded data. */
 function drawRates(stream: Prng, lines: readonly Line[]): Pick<Cluster, "uploadRate" | "downloadRate"> {
   if (!chance(stream, 1, BOUNDED)) return {};
   const bytes = lines.reduce(
@@ -202,7 +213,7 @@ function drawRates(stream: Prng, lines: readonly Line[]): Pick<Cluster, "uploadR
   return { ...(which === 0 ? {} : { uploadRate }), ...(which === 1 ? {} : { downloadRate }) };
 }
 
-/** In some runs not all servers are healed: each of the others ends in a way of its own. */
+/** Sometimes selects a core of servers that recover at the end, and gives each other server a permanent fault. */
 function drawCore({
   add,
   servers,

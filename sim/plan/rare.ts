@@ -1,6 +1,6 @@
 /**
- * Faults that are rare in a run, because each changes what can be expected of it: disks that are replaced, members that
- * come and go, servers that lie, signatures that may not count.
+ * Generates faults that are kept rare because each one changes what a run can be expected to achieve. Examples are
+ * replaced disks, membership changes, Byzantine servers and signatures that may be invalid.
  */
 import { chance as drawn } from "../../kernel/prng.ts";
 import { NOWHERE } from "../run/server-files.ts";
@@ -12,22 +12,25 @@ import { TRAFFIC } from "../network/network.ts";
 import { MILLISECOND, SECOND } from "../world/timeline.ts";
 
 type More = {
-  /** A second server, which may be the same. */
+  /** A second random server, which may be the same as `host`. */
   readonly other: string;
-  /** That one, or `*` where it is the same. */
+  /** The same as `other`, or `*` if `other` equals `host`. */
   readonly far: string;
-  /** A line in which client cN uploads content N, unless `client` is another one. */
+  /** Returns a line in which client cN uploads content N, unless `client` names a different client. */
   readonly upload: (number: number, path: string, to: string, options?: string, client?: string) => string;
 };
 type Lines = Fault<More>["lines"];
 
-/** Faults that take copies away, or change them: they hit the victim. */
+/** Faults that destroy or corrupt data. They always target the scenario's `victim`. */
 const SPOILING: readonly string[] = ["disk", "rot", "edit", "remove"];
-/** And those that make servers of no use to others. */
+/** Faults that make a server useless as a source of images. Runs with auto-clean omit them. */
 const TAKING: readonly string[] = [...SPOILING, "betray", "leave", "config"];
-const LATE = 15 * SECOND; // most of what is planned has happened
-const EACH = 12; // one in so many runs has each kind
-/** Kinds that often leave nothing to be judged are in fewer runs: an image that no server has whole has to be excused. */
+const LATE = 15 * SECOND; // By this time, most other scheduled actions have happened.
+const EACH = 12; // By default, each kind of fault appears in one in this many runs.
+/**
+ * Per-kind overrides of `EACH`. Destructive faults are rarer, because an image with no intact copy is exempt from the
+ * checks.
+ */
 const OTHERWISE: Readonly<Record<string, number>> = {
   away: 6,
   orphan: 40,
@@ -77,7 +80,7 @@ const RARE: Readonly<Record<string, Lines>> = {
   clone({ add, at, host, servers, chance, lasting }) {
     const clone = `n${servers.length + 7}`;
     add(at, `join ${clone} peers=${host} machine=${host}`);
-    // The operator lists it before it is noticed.
+    // Sometimes the operator adds the clone to the peer file before the duplicate machine ID is noticed.
     if (chance(1, 2)) add(at + lasting(), `peers ${host} peers=${servers.join()},${clone}`);
   },
   peers: ({ add, at, host, servers, some, below, chance }) =>
@@ -94,10 +97,11 @@ const RARE: Readonly<Record<string, Lines>> = {
   betray({ add, at, host, servers, some, below }) {
     if (servers.length >= 3) add(at, `betray ${host} how=${some(LIES, 1 + below(3)).join()}`);
   },
-  // So far behind that a signature of now is from the future, until an operator sets the clock right.
+  // Set a server's clock so far back that current signatures appear to be from the future, until the clock is
+  // corrected.
   behind: ({ add, host, ms, below }) => add(ms(1_000, 400), `clock ${host} step=-${600 + below(100_000)}s`),
-  // A slow disk, so that every step of a commit lasts, and a cut in the middle of it; or one after a rename of it, which
-  // are those of the image, the floor and the promise.
+  // Cut the power during a commit. Either slow the disk so that every step takes long, or trigger on the rename of the
+  // image, the floor or the upload record.
   aimed(dice) {
     const { add, host, busy, one, below, chance, ms, lasting } = dice;
     const start = one(busy);
@@ -138,25 +142,29 @@ const RARE: Readonly<Record<string, Lines>> = {
     const keys = `keys=${one(["known", "second", ""])}`;
     add(0, `config ${host} ${one([`append=${yesNo(!append)}`, `levels=${levels === 1 ? 2 : 1}`, keys])}`);
   },
+  // Step a server's clock by seconds, hours or years.
   era: (dice) => dice.add(dice.at, `clock ${dice.host} step=${stepOf(dice)}s`),
-  // Of one path at one moment, to two servers.
+  // Upload two different images at the same time to two servers, possibly to the same path.
   duel: ({ add, at, host, other, paths, one, upload }) =>
     add(at, upload(61, one(paths), host), upload(62, one(paths), other)),
+  // Start another upload while the server is downloading an image.
   pursue: ({ add, host, other, paths, busy, one, below, upload }) =>
     add(
       one(busy),
       `when ${host} fetching nth=${1 + below(2)} +${below(40)}ms ${upload(63, one(paths), other)}`,
     ),
-  // More base directories than one packet tells of.
+  // Create more base directories than fit into one gossip packet.
   crowd({ add, at, host, levels, chance, upload }) {
     if (levels !== 2 || !chance(1, 4)) return;
     for (let nth = 0; nth < 12; nth++)
       add(at + nth * 100 * MILLISECOND, upload(30 + nth, `/site/d${nth}/x`, host, "files=0 bytes=200"));
   },
+  // Make the atomic exchange of directories fail as unsupported.
   exchange: ({ add, host, busy, one, below }) =>
     add(one(busy), `when ${host} committing nth=${1 + below(2)} fail ${host} rename unsupported`),
+  // Limit a server's upload bandwidth to between 1 and 3 Mbit/s.
   starved: ({ add, at, host, below }) => add(at, `rate ${host} up=${1_000 + below(2_000)}`),
-  // For a few seconds it hears no peer, and a client that brings an image meanwhile is gone afterwards.
+  // Partition a server for a few seconds, during which a client uploads an image elsewhere and is then killed.
   orphan({ add, host, other, paths, one, below, ms, upload }) {
     if (other === host) return;
     const begins = LATE + ms(0, 6_000);
@@ -164,25 +172,25 @@ const RARE: Readonly<Record<string, Lines>> = {
     add(begins, `when ${other} committing +${below(1_000)}ms crash c64 disk=kept`);
     add(begins + ms(3_000, 5_000), `heal ${host} *`);
   },
-  // Another client uploads an image that is there already.
+  // Have a second client upload an image that the cluster already has.
   again({ add, host, other, paths, one, ms, upload }) {
     const [path, begins] = [one(paths), LATE + ms(0, 3_000)];
     add(begins, upload(65, path, host));
     add(begins + 3 * SECOND, upload(65, path, other, "files=4", "c66"));
   },
-  // Files are changed that the next image has, too.
+  // Corrupt files of the current image, which the next image may try to reuse.
   stained({ add, at, victim, other, paths, one, below, upload }) {
     const [path, changed] = [one(paths), at + (2 + below(4)) * SECOND];
     add(at, upload(67, path, victim));
     for (let nth = 0; nth < 8; nth++) add(changed, `edit ${victim} images nth=${nth}`);
     add(changed + 100 * MILLISECOND, upload(68, path, other));
   },
-  // The same image at the same moment by two keys: all servers have both signatures in the end.
+  // Sign the same image with two keys at the same timestamp. All servers must end up with both signatures.
   cosigned({ add, at, host, other, paths, one, upload }) {
     const [path, frozen] = [one(paths), "files=4 clock=frozen"];
     add(at, upload(59, path, host, frozen), upload(59, path, other, `${frozen} key=second`, "c60"));
   },
-  // One sync fails, after which any part of its file may be on the disk; and much later the power goes.
+  // Fail one sync, which leaves an arbitrary part of the file on disk, and cut the power much later.
   unsynced(dice) {
     const { add, host, busy, one, ms, lasting } = dice;
     const call = one(["sync", "sync", "sync_file_system"]);
@@ -191,12 +199,12 @@ const RARE: Readonly<Record<string, Lines>> = {
     add(cutAt, powerCut(dice));
     add(cutAt + lasting(), `start ${host}`);
   },
-  // So many files that their file system is synced at once. The disk fails before that, another program is told, and
-  // much later the power goes.
+  // Upload enough files to make the commit use `syncfs`. Lose writes before it, let another process consume the error,
+  // and cut the power much later.
   lost(dice) {
     const { add, host, paths, one, below, chance, ms, lasting, upload } = dice;
     const path = `${one(paths)}l`;
-    const begins = LATE + ms(0, 3_000); // by then nothing else is fetched
+    const begins = LATE + ms(0, 3_000); // By then, no other download is running.
     const cutAt = begins + ms(5_000, 5_000);
     const kill = (call: string): void => {
       const when = `when ${host} committing call=${call}`;
@@ -205,7 +213,8 @@ const RARE: Readonly<Record<string, Lines>> = {
     add(cutAt, powerCut(dice));
     add(cutAt + lasting(), `start ${host}`);
     if (chance(1, 2)) {
-      // Or one file alone is lost, whose sync fails, and the process is killed: no other file tells the next one.
+      // Alternatively, lose a single file, fail its sync and kill the process. No other file then reveals the error to
+      // the next process.
       add(begins, upload(57, path, host, `files=${below(3)}`));
       add(begins, `when ${host} fetching call=write:1 lose ${host} told=${yesNo(chance(1, 2))}`);
       return kill(`sync:${1 + below(2)}`);
@@ -216,10 +225,10 @@ const RARE: Readonly<Record<string, Lines>> = {
       begins,
       `when ${host} ${phase} +${phase === "fetching" ? below(200) : 0}ms lose ${host} told=${told}`,
     );
-    // The process that learns of the error is killed before it can do anything about it.
+    // Kill the process that sees the write-back error before it can react.
     if (chance(1, 2)) kill("check_written:1");
   },
-  // A job is killed half way, and runs again with another build: to a path where something is, or nothing yet.
+  // Kill a client halfway and rerun it with different content, either at an existing path or at a new one.
   killed({ add, host, other, paths, one, below, chance, ms, upload }) {
     const path = chance(1, 2) ? one(paths) : `${one(paths)}k`;
     const begins = BEGIN + ms(0, 8_000);
@@ -227,22 +236,22 @@ const RARE: Readonly<Record<string, Lines>> = {
     add(begins + ms(200, 800), "crash c55 disk=kept");
     add(begins + ms(2_000, 4_000), upload(56, path, other));
   },
-  // For some seconds a server hears no peer, and misses an upload whose client has gone when it is back: less than after
-  // which it would ask the others of its own accord.
+  // Partition a server so that it misses an upload whose client is gone when it reconnects. The partition ends before
+  // the server would poll its peers by itself.
   away({ add, host, other, paths, levels, one, ms, upload }) {
     if (other === host) return;
     const begins = LATE + ms(0, 6_000);
     const missed = begins + ms(0, 500);
     add(begins, `cut ${host} *`);
     add(missed, upload(58, one(paths), other));
-    // And the first image of a new base directory.
+    // The server also misses the first image of a new base directory.
     if (levels === 2) add(missed, upload(48, "/site/0/x", other));
     const back = begins + ms(3_000, 5_000);
     for (const client of levels === 2 ? ["c58", "c48"] : ["c58"])
       add(back - SECOND, `crash ${client} disk=kept`);
     add(back, `heal ${host} *`);
   },
-  // What a firewall or a tunnel does: the rest passes.
+  // Block only one kind of traffic, as a firewall or a tunnel would.
   filter({ add, at, host, one, chance, lasting }) {
     const [only, way] = [one(TRAFFIC), chance(1, 2) ? ">" : " "];
     const ends = (chance(1, 2) ? [host, "*"] : ["*", host]).join(way);
@@ -265,7 +274,10 @@ function spoiling(verb: string): Lines {
   };
 }
 
-/** All servers are in one of two groups; with bridges, one or two are in neither and reach both. */
+/**
+ * Returns a generator that splits the servers into two groups. With `hasBridges`, one or two servers are in neither
+ * group and reach both.
+ */
 function splitting(hasBridges: boolean): Lines {
   return ({ add, at, servers, some, below, lasting }) => {
     const mixed = some(servers, servers.length);

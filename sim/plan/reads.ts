@@ -1,17 +1,19 @@
-/** Clients that read what is uploaded, as plans draw them: at rest, while it spreads, and while their servers have troubles. */
+/**
+ * Generates clients that read uploaded images: in an idle cluster, during replication, and while their servers fail.
+ */
 import { below, chance, type Prng, sample } from "../../kernel/prng.ts";
 import { one } from "./dice.ts";
 import { fileNameOf } from "../disk/content.ts";
 import { type Deed, DEFAULT_DEADLINE, type ReadVerb, type UploadVerb, type Verb } from "../script/script.ts";
 import { MILLISECOND, SECOND } from "../world/timeline.ts";
 
-const READ = 3; // one in so many runs has readers
+const READ = 3; // One in this many runs has reading clients.
 
 export type ReadOptions = {
   readonly draw: (...identity: readonly string[]) => Prng;
   readonly servers: readonly string[];
   readonly uploads: readonly { readonly at: number; readonly verb: UploadVerb }[];
-  /** Nothing goes wrong. */
+  /** True if the scenario must contain no faults. */
   readonly calm: boolean;
   readonly append: boolean;
   readonly lasting: (stream: Prng) => number;
@@ -55,7 +57,7 @@ function drawWanted(stream: Prng, { files }: UploadVerb): ReadVerb["wanted"] {
   return { file: kind < 7 ? drawn : one(stream, ["number", "sub1", "link", "number/x", "missing"]) };
 }
 
-/** One of its servers goes or is silent while it reads, or gets a newer version. */
+/** Disrupts a read: one of its servers crashes, becomes unreachable, or receives a newer version. */
 function addTrouble(
   stream: Prng,
   begun: number,
@@ -66,10 +68,10 @@ function addTrouble(
 ): void {
   const host = one(stream, from);
   const at = begun + below(stream, 80) * MILLISECOND;
-  /** At some time, or when the server has begun to send what it is asked for. */
+  /** Adds the fault either at a fixed time, or when the server starts serving a request. */
   const hit = (deed: Deed): void => {
     if (chance(stream, 1, 3)) return add(at, deed);
-    const nth = 1 + below(stream, 2); // its index, its blocks
+    const nth = 1 + below(stream, 2); // 1 hits the index request, 2 the block request
     const delay = chance(stream, 2, 3) ? 0 : below(stream, 4) * MILLISECOND;
     add(begun, { kind: "when", host, phase: "serving", nth, call: null, delay, deed });
   };

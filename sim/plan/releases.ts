@@ -1,6 +1,8 @@
 /**
- * A release to which something happens at one of its moments: while its version waits, while a command looks at it, while it takes its
- * name, and while the version before comes back. Then a user releases it once more, and servers start again.
+ * Scenario template: a release, usually a canary rollout, that is disrupted at a critical point.
+ *
+ * The fault occurs while the version is held, checked by a hook, committed or rolled back. The version may then be
+ * released again, and servers restart.
  */
 import type { Draw } from "./dice.ts";
 
@@ -15,7 +17,7 @@ const MOMENTS = [
   "n2 committing",
 ];
 
-/** c1 has brought the version before, and c2 the one that is released. */
+/** The actions that disrupt the release. Client c1 uploaded the previous version, and c2 uploads the release. */
 const DEEDS = [
   "restart n3",
   "restart n2",
@@ -26,7 +28,10 @@ const DEEDS = [
   "upload c3 /site/a #1 back=c1 stop=c2 to n4",
 ];
 
-/** n4 misses the release, and a rollback is sent to it; or the version gets a further signature of its moment while n1 is awaited. */
+/**
+ * Two special cases: n4 misses the release and then receives a rollback, or the version gets a second signature with
+ * the same timestamp while n1 is paused.
+ */
 const OTHERS = [
   `at 3s split n4 n1,n2,n3
 at 4001ms cut c2 n4

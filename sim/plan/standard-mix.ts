@@ -1,15 +1,17 @@
 /**
- * The run by which speed is measured: the planner's swarm of faults in a cluster of a given size, over ten minutes. All
- * its times are stretched, so that outages fill the same share of the run as in a campaign.
+ * The scenario for measuring the simulator's speed: a generated script for a given cluster size, stretched to a given
+ * duration such as ten minutes.
+ *
+ * All times are scaled, so that outages cover the same fraction of the run as in a normal search.
  */
 import { planScript } from "./plan.ts";
 import type { Script } from "../script/script.ts";
 import { SECOND } from "../world/timeline.ts";
 
-/** Virtual microseconds between the first line of a plan and its last, about. */
+/** Approximate duration of a generated scenario, in virtual microseconds. */
 const PLANNED = 25 * SECOND;
 
-/** `length` in virtual seconds; at 25 it is what a campaign runs. */
+/** Returns the benchmark script, stretched to `length` virtual seconds. A length of 25 leaves the script unchanged. */
 export function standardMix(seed: number, nodes: number, length: number): Script {
   const script = planScript(seed, nodes);
   const factor = (length * SECOND) / PLANNED;

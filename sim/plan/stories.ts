@@ -1,11 +1,14 @@
-/** Which seeds are stories, and which story each is. Half of them run on a bad network. */
+/**
+ * Decides which seeds use a scenario template, and which template each one uses. About half of these runs also get a
+ * lossy network.
+ */
 import { assert } from "../../kernel/assert.ts";
 import { below, chance, keyed } from "../../kernel/prng.ts";
 import { parseScript } from "../script/parse.ts";
 import type { Script } from "../script/script.ts";
 import type { Draw } from "./dice.ts";
 import { releaseStory } from "./releases.ts";
-import * as lives from "./stories/lives.ts";
+import * as singleFeature from "./stories/lives.ts";
 import { mingledStory } from "./stories/mingled.ts";
 import { pairsStory } from "./stories/pairs.ts";
 import { RARITIES } from "./stories/rarities.ts";
@@ -14,31 +17,31 @@ import { updateStory } from "./updates.ts";
 
 type Story = (draw: Draw) => string;
 
-/** Each with its share of the seeds that these get. */
+/** The templates that are selected by weight, each with its relative share of the seeds. */
 const DRAWN_STORIES = {
   pairs: [pairsStory, 12],
   world: [worldStory, 7],
-  versions: [lives.versionsStory, 2],
-  rules: [lives.rulesStory, 2],
-  cleaning: [lives.cleaningStory, 2],
-  lines: [lives.brokenLinesStory, 2],
-  trouble: [lives.troubleStory, 2],
-  reading: [lives.readingStory, 2],
-  damage: [lives.damageStory, 2],
-  missed: [lives.missedStory, 1],
-  closed: [lives.closedStory, 2],
-  client: [lives.clientStory, 1],
-  room: [lives.roomStory, 1],
-  last: [lives.lastSignatureStory, 1],
+  versions: [singleFeature.versionsStory, 2],
+  rules: [singleFeature.rulesStory, 2],
+  cleaning: [singleFeature.cleaningStory, 2],
+  lines: [singleFeature.brokenLinesStory, 2],
+  trouble: [singleFeature.troubleStory, 2],
+  reading: [singleFeature.readingStory, 2],
+  damage: [singleFeature.damageStory, 2],
+  missed: [singleFeature.missedStory, 1],
+  closed: [singleFeature.closedStory, 2],
+  client: [singleFeature.clientStory, 1],
+  room: [singleFeature.roomStory, 1],
+  last: [singleFeature.lastSignatureStory, 1],
 } as const satisfies Readonly<Record<string, readonly [Story, share: number]>>;
 
 const SHARES = Object.values(DRAWN_STORIES).flatMap(([story, share]) =>
   Array.from({ length: share }, () => story),
 );
-/** Their watchers judge only what the script has. */
-const UNDISTURBED = [lives.brokenLinesStory, lives.troubleStory];
+/** Templates that never get a lossy network, because their checkers account only for the template's own faults. */
+const UNDISTURBED = [singleFeature.brokenLinesStory, singleFeature.troubleStory];
 
-/** Seeds take turns in rounds of twelve. */
+/** Seeds are assigned in rounds of twelve, and a seed's slot in its round decides how it is generated. */
 const TURNS = 12;
 const DRAWN_TURNS = [0, 2, 3, 6];
 const RARITY_TURN = 4;
@@ -48,7 +51,7 @@ const OWN_TURNS: Readonly<Record<number, Story>> = {
   10: mingledStory,
   11: updateStory,
 };
-/** Multiples of the golden ratio are spread evenly, in each run of seeds. */
+/** The golden ratio in 32-bit fixed point. Its multiples are evenly distributed over any range of seeds. */
 const GOLDEN = 0x9e3779b9;
 
 function storyAt(round: number, turn: number): Story | undefined {
@@ -58,7 +61,7 @@ function storyAt(round: number, turn: number): Story | undefined {
   return SHARES[Math.floor((spread * SHARES.length) / 2 ** 32)];
 }
 
-/** Null: this seed is none. */
+/** Returns the script from this seed's template, or null if the seed uses no template. */
 export function storyOf(seed: number): Script | null {
   const story = storyAt(Math.floor(seed / TURNS), seed % TURNS);
   if (story === undefined) return null;
@@ -72,6 +75,6 @@ export function storyOf(seed: number): Script | null {
   const parsed = parseScript(
     `seed ${seed}\n${text}${isCalm ? "" : "\nat 1s link *>* loss=3/100 dup=5/100 late=500ms"}`,
   );
-  assert(parsed.ok, "a story is a script");
+  assert(parsed.ok, "a template produces a valid script");
   return { ...parsed.script, lines: parsed.script.lines.toSorted((a, b) => a.at - b.at) };
 }

@@ -1,6 +1,8 @@
 /**
- * More faults for a protocol without uploads. A plan aims its faults at uploads; these aim at what servers remember of each other:
- * a partition, and within it servers that are back so soon that the others have not missed them.
+ * Generates extra faults for user-defined protocols that have no uploads.
+ *
+ * The usual faults target uploads. These target the state that servers keep about each other: during a partition,
+ * servers crash and restart so quickly that their peers do not notice.
  */
 import { keyed } from "../../kernel/prng.ts";
 import type { Line, Script } from "../script/script.ts";

@@ -1,12 +1,17 @@
 /**
- * Small changes of one image, one after the other, on servers that make each version of a replaced tree; and what happens to these
- * trees and versions meanwhile. Few things change, so that they often change back.
+ * Scenario template: a series of small updates to one image, on servers that recycle replaced trees as stages, with
+ * faults that affect those trees and versions.
+ *
+ * Only a few entries vary, so an update often reverts an earlier change.
  */
 import { SMALL_CHANGES } from "../disk/content.ts";
 import type { Draw } from "./dice.ts";
 import { drawVolume } from "./life.ts";
 
-/** `nth`: the upload that it follows. `upload`: the line of the version of that number once more, from another client. */
+/**
+ * The context of a fault that accompanies the `nth` upload. `upload` returns a line that uploads a given version again
+ * from another client.
+ */
 type Moment = Draw & {
   readonly time: number;
   readonly nth: number;
@@ -17,22 +22,25 @@ type Moment = Draw & {
 const POWER = ["crash n1 disk=weak", "crash n1 disk=weak", "crash n1 disk=ordered", "crash n1 disk=kept"];
 
 const TROUBLES: readonly ((moment: Moment) => string)[] = [
-  // A kill or a power cut while a spare is taken, while its stage is committed, just after that, or while a tree is trimmed.
+  // Kill the server or cut its power while it recycles a spare tree, during or just after the commit, or while it trims
+  // a replaced tree.
   ({ at, one, below, time }) =>
     `${at(time - 100)} when n1 ${one(`preparing call=rename:${1 + below(8)}`, `committing call=*:${1 + below(150)}`, `cleaning call=*:${1 + below(40)}`)} ${one(...POWER)}\n${at(time + 2_500)} start n1`,
   ({ at, time }) => `${at(time + 400)} crash n1 disk=weak\n${at(time + 500)} start n1`,
-  // A call fails.
+  // Fail a disk call while the server prepares, commits or cleans up.
   ({ at, one, below, time }) =>
     `${at(time - 100)} when n1 ${one("preparing", "committing", "cleaning")} call=*:${1 + below(60)} fail n1 ${one("rename", "sync", "*")} ${one("io", "no_space")} count=${1 + below(2)}`,
-  // A file is damaged: of the first version, which has no spare yet, or later; then the version may be uploaded again, and is repaired.
+  // Corrupt a file of the first version, which has no spare tree yet, or of a later one. The third variant repairs it
+  // by uploading the version again.
   ({ at, one, below }) => `${at(2_500)} ${one("rot", "edit")} n1 images nth=${below(40)}`,
   ({ at, one, below, time }) => `${at(time + 400)} ${one("rot", "edit")} n1 images nth=${below(40)}`,
   ({ at, below, time, nth, upload }) =>
     `${at(time + 400)} rot n1 images nth=${below(40)}\n${at(time + 500)} ${upload(40 + nth, nth)}`,
-  // A program adds names in a replaced tree, before or after that is trimmed.
+  // Let another program add files to a replaced tree, both before and after the tree is trimmed.
   ({ at, below, time, apartMs }) =>
     [100, apartMs - 200].map((after) => `${at(time + after)} litter n1 nth=${below(12)}`).join("\n"),
-  // A volume is mounted in the current version, or in a replaced tree that would be recycled. It may outlast a restart.
+  // Mount a volume in the current version, or in a replaced tree that would be recycled. The mount may outlast a
+  // restart.
   (moment) => {
     const { at, one, below, time, apartMs } = moment;
     const mount = `${at(time + (below(2) === 0 ? 500 : apartMs - 200))} mount n1 ${drawVolume(moment)}`;
@@ -46,15 +54,15 @@ const TROUBLES: readonly ((moment: Moment) => string)[] = [
       )
     );
   },
-  // A rollback.
+  // Roll back to one of the two previous versions.
   ({ at, below, time, nth, upload }) => {
     const back = nth - 1 - below(2);
     return `${at(time + 500)} ${upload(50 + nth, back, ` back=c${back}`)}`;
   },
-  // A newer version comes while the stage is filled.
+  // Upload a newer version while the stage is still being filled.
   ({ at, time, nth, apartMs, upload }) =>
     `${at(time - 200)} rate c${nth} up=40 down=0\n${at(time + apartMs / 2)} ${upload(60 + nth, 1)}`,
-  // Room gets short.
+  // Briefly let the disk run low on free space.
   ({ at, time }) => `${at(time + 400)} space n1 images free=1\n${at(time + 700)} space n1 images free=100000`,
 ];
 
@@ -87,13 +95,14 @@ export function updateStory(draw: Draw): string {
     one("", "", " versions=1", " versions=2"),
     one("", "", "", " check=yes", ` check=${refused}`, " after=yes"),
   ];
-  // After an orderly stop of two seconds the first reading of all images begins among the updates, and some damage is older.
+  // Restart the server cleanly (which takes two seconds), so that its first scrub starts between the updates and after
+  // some corruption.
   const scrubbed = [
     ` scrubAfterMs=${timeOf(5) - 3_000} scrubBlocks=1`,
     "at 1s restart n1",
     ...[7, 8].map((nth) => `${at(timeOf(3) + 600)} rot n1 images nth=${nth + below(2) * 2}`),
   ];
-  // A volume in an early version is sure to meet the deletion or recycling of its tree.
+  // Mount a volume in an early version, whose tree is certain to be deleted or recycled later.
   const volume =
     below(4) === 0
       ? [`${at(timeOf(1 + below(2)) + 700)} mount n1 visible nth=${below(24)}${one("", " bind=yes")}`]

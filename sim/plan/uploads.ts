@@ -1,6 +1,8 @@
 /**
- * What is uploaded in a run, and when. Most runs have a few uploads at any time; the others one of the patterns in which
- * uploads meet: one after the other at one path, many in one base directory, each on the condition of the one before.
+ * Generates the uploads of a run and their times.
+ *
+ * Many runs have a few uploads at random times. The others use a pattern that makes uploads interact: a burst at one
+ * path, many images in one base directory, or a chain of conditional replaces.
  */
 import { unreachable } from "../../kernel/assert.ts";
 import { below, chance, type Prng, sample } from "../../kernel/prng.ts";
@@ -15,7 +17,10 @@ export type UploadOptions = {
   readonly levels: number;
   readonly append: boolean;
   readonly skewed: boolean;
-  /** Several images of one base directory, so that some become too many. */
+  /**
+   * True if auto-clean is enabled. The run then uploads several images to one base directory, so that some must be
+   * removed.
+   */
   readonly cleaned: boolean;
   readonly anyMoment: (stream: Prng) => number;
   readonly add: (at: number, verb: Verb) => void;
@@ -24,16 +29,19 @@ export type UploadOptions = {
 const PATTERNS = ["few", "few", "few", "few", "burst", "burst", "many", "chain"] as const;
 type Pattern = (typeof PATTERNS)[number] | "clean";
 
-/** Names that files of a database and of stages are made of, as long as 0.6.12 takes them or like those of others. */
+/**
+ * Unusual image names. They resemble the server's own file names, are not ASCII, or have the maximum length that 0.6.12
+ * accepts.
+ */
 const ODD_NAMES = ["foreign.x", "foreign.x", "new", "für-alle", `long${"-name".repeat(47)}`] as const;
-const ODDLY_NAMED = 10; // one in so many runs
+const ODDLY_NAMED = 10; // One in this many runs uses an unusual image name.
 
-/** Of few clients so many servers have to say themselves that they hold the image. */
+/** Choices for the `confirm` option. Only one client in ten requires servers to confirm the image directly. */
 const CONFIRM = [...Array.from({ length: 27 }, () => null), 1, 2, "all"] as const;
-const LOOKS = 6; // one in so many clients asks first what is there
+const LOOKS = 6; // One in this many clients queries the current version before it signs.
 const BLOCK_BYTES = 32_768;
 
-/** No fault comes before the servers have talked. */
+/** Time of the first upload. Faults start no earlier, so that the servers can first discover each other. */
 export const BEGIN = 1_500 * MILLISECOND;
 
 export function addUploads(options: UploadOptions): void {
@@ -75,7 +83,7 @@ function countOf(pattern: Pattern, stream: Prng): number {
   }
 }
 
-/** In a burst, while the one before is on its way; many come together. */
+/** Returns the time of the next upload. In the `burst` and `many` patterns, it often overlaps the previous upload. */
 function nextMoment(pattern: Pattern, before: number, stream: Prng, { anyMoment }: UploadOptions): number {
   switch (pattern) {
     case "few":
@@ -111,7 +119,7 @@ function uploadOf(
     kind: "upload",
     client: `c${nth}`,
     path: levels === 1 ? `/site/${name}` : `/site/${inside}/${name}`,
-    // Few of them in a burst, so that what was there before comes back.
+    // A burst uses only two contents, so that an earlier image often returns.
     content: 1 + below(stream, pattern === "burst" ? 2 : 3 * count),
     files: below(stream, 9),
     bytes: one(stream, pattern === "many" ? [200, 20_000, 70_000] : [200, 20_000, 150_000]),
@@ -124,11 +132,14 @@ function uploadOf(
   };
 }
 
-/** One image of many runs is of another size than the few small files that most have. */
+/**
+ * Returns size overrides for one upload of the run. In about 30% of runs, that image differs from the usual few small
+ * files.
+ */
 function drawSize(stream: Prng): Partial<Pick<UploadVerb, "content" | "files" | "bytes">> {
   const kind = below(stream, 1_000);
   if (kind < 100) {
-    // Sizes are drawn up to `bytes`, half of it in the middle: 100 to 400 blocks in all.
+    // File sizes are random up to `bytes` and average half of it, which gives about 100 to 400 blocks in total.
     const files = 2 + below(stream, 12);
     return { files, bytes: Math.ceil(((200 + below(stream, 500)) * BLOCK_BYTES) / files) };
   }
@@ -138,7 +149,10 @@ function drawSize(stream: Prng): Partial<Pick<UploadVerb, "content" | "files" | 
   return kind < 300 ? { content: ALIKE_FROM + below(stream, 9) } : {};
 }
 
-/** What an upload must not be, or meets: an unknown key, a clock far ahead, a wrong mode, an equal timestamp. */
+/**
+ * Sometimes adds a problematic upload: an unknown key, a clock far in the future, the wrong mode, or two images with
+ * equal timestamps.
+ */
 function addOddUpload(stream: Prng, at: number, upload: UploadVerb, { servers, add }: UploadOptions): void {
   if (!chance(stream, 1, 8)) return;
   const client = `${upload.client}9`;

@@ -1,4 +1,7 @@
-/** Servers that keep replaced versions, and clients that bring one back or change one without having its files. */
+/**
+ * Generates uploads for servers that retain previous versions, followed by rollbacks and partial uploads from clients
+ * that lack the full tree.
+ */
 import { below, chance, type Prng } from "../../kernel/prng.ts";
 import { one } from "./dice.ts";
 import type { UploadVerb, Verb } from "../script/script.ts";
@@ -12,13 +15,13 @@ export type VersionsOptions = {
   readonly add: (at: number, verb: Verb) => void;
 };
 
-const KEEPING = 5; // one in so many runs has servers that keep versions
+const KEEPING = 5; // In one in this many runs, servers retain previous versions.
 const VERSIONS_MAX = 3;
-const ALIKE = 3; // one in so many versions has the size of the one before, so that many of its files are the same
+const ALIKE = 3; // One in this many versions has one more file than the others.
 
-const CHANGED = 2; // one in so many such runs has a client that has changed a mounted directory
+const CHANGED = 2; // One in this many of these runs has a partial upload, as from a writable mount.
 
-/** How many versions servers keep; null for none, and then nothing is added. */
+/** Sometimes adds a series of versions, and returns how many the servers retain. Returns null if it added nothing. */
 export function addVersions({ draw, servers, uploads, moment, add }: VersionsOptions): number | null {
   const stream = draw("versions");
   if (!chance(stream, 1, KEEPING)) return null;
@@ -46,13 +49,13 @@ export function addVersions({ draw, servers, uploads, moment, add }: VersionsOpt
   for (let nth = 1; nth <= 1 + below(stream, 2); nth++) {
     const back = 1 + below(stream, count);
     const client = `c${69 + nth}`;
-    // As the command does it, or without a condition.
+    // The rollback is either conditional on the current version, as the real command makes it, or unconditional.
     const old = chance(stream, 1, 2) && back !== count ? `c${60 + count}` : null;
     add(at, upload(back, { client, back: `c${60 + back}`, old }));
     at += (500 + below(stream, 3_000)) * MILLISECOND;
   }
   if (plain.mode === "replace" && chance(stream, 1, CHANGED)) {
-    // Of the last version that came, or of one that is only kept.
+    // Base the partial upload on the last uploaded version, or on the retained version before it.
     const old = `c${60 + count - below(stream, 2)}`;
     add(at, upload(count + 1, { client: "c59", files: size.files + below(stream, 2), old, isPart: true }));
   }

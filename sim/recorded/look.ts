@@ -1,4 +1,7 @@
-/** What a recording shows: the story of its end, and all of its last events for a page. */
+/**
+ * Analyses a recording from a real server: replays it, explains the crash with a causal trace, and collects the last
+ * events for the HTML report.
+ */
 import type { Address, MonoMs } from "../../kernel/ids.ts";
 import type { NodeState } from "../../kernel/node.ts";
 import type { Failure } from "../run/run.ts";
@@ -11,22 +14,22 @@ import { type Parts, type Replayed, replay, type Step } from "./replay.ts";
 
 export type Looked = {
   readonly replayed: Replayed;
-  /** Why it ended, a line a sentence; of a server that did not fail, nothing. */
+  /** The causal trace of the failure, one sentence per line. It is empty if the replay did not fail. */
   readonly story: readonly string[];
-  /** The first step that wants something else today; null when none does. */
+  /** Describes the first step whose effects differ from the recording, or is null if there is none. */
   readonly different: string | null;
   readonly recording: Recording | null;
 };
 
 type Host = ReturnType<Watched["hosts"]>[number];
 
-const TOLD_MAX = 2_000; // of the last events
+const TOLD_MAX = 2_000; // number of final events included in the causal trace
 const SHOWN_MAX = 4_000;
 const NO_DISK: Host["disk"] = { callCount: () => 0, roots: () => [], layers: () => [] };
 
-const OWN = "own:0"; // no address: what it is heard at is known to others
+const OWN = "own:0"; // a placeholder, because a server does not know its own address
 
-/** @param shown  a page is wanted as well */
+/** @param shown  true to collect the data for an HTML report as well */
 export function look(parts: Parts, shown: boolean): Looked {
   const replayed = replay(parts);
   const { steps, first, failed } = replayed;
@@ -44,7 +47,10 @@ export function look(parts: Parts, shown: boolean): Looked {
   let current: NodeState | null = null;
   recorder.built({ hosts: () => [...hosts.values()] });
 
-  /** One computer is one of them, whatever its ports. */
+  /**
+   * Returns the host name for an address, and registers the host on first use. All ports of an IP address count as one
+   * host.
+   */
   function meet(address: string, nameOf: () => string, inspect: () => object | null = () => null): string {
     const ip = ipOf(address);
     const known = hosts.get(ip);
@@ -76,7 +82,7 @@ export function look(parts: Parts, shown: boolean): Looked {
     const moment = { step: number, time, host: name, event, effects, cause: 0, id: number };
     if (number === differs) different = printMoment(moment);
     if (number <= from) return;
-    // What a peer did to send it is not known: it stands for itself.
+    // The peer's own events are not recorded, so create a synthetic event as the cause of its message.
     const cause = sender === null ? 0 : number - 0.5;
     if (sender !== null)
       teller.reader.moment?.({ ...moment, host: sender, event: { kind: "wake" }, effects: [], id: cause }, 0);
@@ -102,7 +108,7 @@ export function look(parts: Parts, shown: boolean): Looked {
   };
 }
 
-/** As its peer list names it. */
+/** Returns the name that the server's peer list gives an address, or a generic client name. */
 function nameAt(node: NodeState, address: string): string {
   const ip = ipOf(address);
   for (const [listed, { name }] of node.gossip.view.listed) if (ipOf(listed) === ip) return name;

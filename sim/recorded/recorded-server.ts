@@ -1,6 +1,9 @@
 /**
- * A server of a simulated cluster that is recorded, as the server program records itself. After some steps the recording is
- * replayed: each step has to want the same again, and the kernel has to know the same after them.
+ * Tests the recording mechanism inside the simulator, by recording a simulated server in the same way as the daemon
+ * does.
+ *
+ * After a fixed number of steps, the recording is replayed. Each step must produce the same effects, and the final
+ * state must be the same.
  */
 import type { Machine } from "../../adapters/port.ts";
 import type { PackedIndex } from "../../kernel/index/packed.ts";
@@ -17,7 +20,7 @@ const ENDED = { error: "the recording ends here…", at: "" };
 
 export type Recorded = {
   readonly machine: Machine;
-  /** The next steps are recorded; false: they are already. */
+  /** Starts recording the next steps. Returns false if a recording is already in progress. */
   readonly record: () => boolean;
 };
 
@@ -27,7 +30,10 @@ export function recorded(name: string, machine: Machine, state: NodeState, bags:
   const parts: Uint8Array[] = [];
   let stepsLeft = 0;
 
-  /** Indexes come before the items that have them, and the process ends after its last step. */
+  /**
+   * Finishes the recording. Indexes must precede the items that refer to them, and the end marker follows the last
+   * step.
+   */
   function close(): readonly Uint8Array[] {
     writer.ended(ENDED);
     const items = [...parts.splice(0), writer.take()];
@@ -84,7 +90,10 @@ export function recorded(name: string, machine: Machine, state: NodeState, bags:
   };
 }
 
-/** Without public keys, which have other names in a recording, and without contents, which are zeros there. */
+/**
+ * Returns a digest of the server's state. It ignores public keys and file contents, which a recording replaces with
+ * pseudonyms and zeros.
+ */
 export function knownBy(state: NodeState, bags: Known["bags"]): string {
   const { recent } = state.downloads;
   const downloads = { ...state.downloads, recent: [...recent.keys()], sentIndexes: null };

@@ -1,6 +1,8 @@
 /**
- * The recording of a real server, done again by the kernel as it is today. Each step is compared with what the server
- * wanted then; a state in the recording is taken as it is, so that a difference ends there.
+ * Replays a server's recording against the current kernel, and compares the effects of each step with the recorded
+ * ones.
+ *
+ * Each snapshot in the recording replaces the replayed state, so a divergence lasts only until the next snapshot.
  */
 import { DEFAULT_LIMITS, DEFAULT_SETTINGS } from "../../kernel/config.ts";
 import type { Effect } from "../../kernel/effect.ts";
@@ -10,15 +12,15 @@ import { createNode, type NodeState, step } from "../../kernel/node.ts";
 import { type Ended, nothingBefore, readItems, sumOfEffects } from "../../kernel/recording.ts";
 import { OPEN } from "../../kernel/security.ts";
 
-/** Items of a recording in their order, some at a time; each call begins anew. */
+/** Returns the chunks of a recording in order. Each call starts again from the beginning. */
 export type Parts = () => Iterable<Uint8Array>;
 
 export type Step = {
-  /** Counts from 1. */
+  /** Step number, starting at 1. */
   readonly number: number;
   readonly now: Now;
   readonly event: Event;
-  /** What the kernel wants today; nothing when it fails. */
+  /** The effects that the current kernel produces. The list is empty if it throws. */
   readonly effects: readonly Effect[];
   readonly node: NodeState;
 };
@@ -27,13 +29,13 @@ export type Replayed = {
   readonly steps: number;
   readonly first: Now | null;
   readonly last: Now | null;
-  /** What the server ended with. */
+  /** The error with which the recorded server exited, if any. */
   readonly ended: Ended | null;
-  /** It ended within a step: the last one. */
+  /** True if the recorded server crashed in the middle of its last step. */
   readonly endedInStep: boolean;
-  /** What the kernel fails with today, and where. */
+  /** The error that the current kernel throws, and the step at which it does so. */
   readonly failed: { readonly error: string; readonly step: number } | null;
-  /** Steps that want something else today, up to the first failure. */
+  /** The steps whose effects differ from the recording, up to the first failure. */
   readonly different: readonly number[];
 };
 
@@ -77,7 +79,7 @@ export function replay(parts: Parts, look: (step: Step) => void = () => {}): Rep
   return { steps, first, last, ended, endedInStep, failed, different };
 }
 
-/** What a server of another version did not know yet is as at a start. */
+/** Upgrades a snapshot from an earlier release by giving missing fields their initial values. */
 function upToDate(recorded: NodeState, now: Now): NodeState {
   const node = withParts(recorded);
   const config = {
@@ -92,7 +94,7 @@ function upToDate(recorded: NodeState, now: Now): NodeState {
   return completed(fresh, known) as NodeState;
 }
 
-/** Earlier versions had these beside the parts that have them now. */
+/** Moves fields that earlier releases stored at the top level of the state into the modules that now own them. */
 function withParts(node: NodeState & Partial<Life & Pick<TrustState, "keys">>): NodeState {
   const { prng, operations, keys, ...parts } = node;
   if (prng === undefined || operations === undefined || keys === undefined) return node;
@@ -101,7 +103,7 @@ function withParts(node: NodeState & Partial<Life & Pick<TrustState, "keys">>): 
 type Life = NodeState["life"];
 type TrustState = NodeState["trust"];
 
-/** Members that only `fresh` has, also those of a part of the state. */
+/** Fills in the fields that only `fresh` has, at the top level and one level down. */
 function completed(fresh: object, known: object): object {
   const out: Record<string, unknown> = { ...fresh, ...known };
   for (const [name, part] of Object.entries(fresh) as [string, unknown][]) {

@@ -1,14 +1,13 @@
 /**
- * A server that lies. Its machine is the real one: its answers are changed when they are sent, and what goes in and out is
- * kept, damaged, repeated or delayed without a look at it.
+ * Makes a server Byzantine. It runs the real state machine, while this module alters, replays or delays its traffic.
  *
- *   blocks   sends blocks in which bits are flipped
- *   index    sends indexes that name files outside their image, twice, of no length, or that end too early
- *   gossip   sends again what others have sent, from its own address: whole, damaged, or as what it says itself
- *   replay   sends again the frames that were brought here, to every host that it is connected to
- *   slow     sends everything nine seconds late
- *   silent   accepts connections and sends nothing
- *   equivocate   tells half of the others what it told first, for ever, and the rest what is so; lists its images backwards
+ *   blocks       flips bits in the blocks that it sends
+ *   index        sends indexes that name files outside the image, repeat entries, are empty or are truncated
+ *   gossip       resends other servers' packets from its own address: unchanged, corrupted, or under its own machine ID
+ *   replay       resends frames that it has received, on any connection
+ *   slow         sends every frame nine seconds late
+ *   silent       accepts connections but sends nothing
+ *   equivocate   keeps sending stale gossip to half of its peers, and sends listings in reverse order
  */
 import { below, type Prng } from "../../kernel/prng.ts";
 import type { Address, ConnId } from "../../kernel/ids.ts";
@@ -19,11 +18,11 @@ import { SECOND } from "../world/timeline.ts";
 import type { World } from "../world/world.ts";
 
 const SLOWNESS = 9 * SECOND;
-/** In each packet of ours: behind the head of a map, and the head, the text `machine_id` and another head. */
+/** Offset of the machine ID in a packet, after the CBOR map header, the key `machine_id` and the byte string header. */
 const MACHINE_AT = 13;
 const MACHINE_BYTES = 16;
-const KEPT_MAX = 50; // of what others sent, to be sent again
-const DATAGRAMS_MAX = 1_000; // a second
+const KEPT_MAX = 50; // number of captured messages to store for replay
+const DATAGRAMS_MAX = 1_000; // per second
 
 export function betray(host: Host, how: readonly Lie[], { draws, links, network, timeline }: World): void {
   const packets: Uint8Array[] = [];
@@ -41,7 +40,7 @@ export function betray(host: Host, how: readonly Lie[], { draws, links, network,
     return copy;
   }
 
-  /** What it sends instead of an answer with blocks or an index, wherever these came from. */
+  /** Corrupts a response that contains blocks or an index. Other frames are returned unchanged. */
   function lieFor(bytes: Uint8Array): Uint8Array {
     if (!how.includes("blocks") && !how.includes("index")) return bytes;
     const frame = readFrame(bytes);
@@ -60,7 +59,7 @@ export function betray(host: Host, how: readonly Lie[], { draws, links, network,
   let sent = 0;
   const tamper: Tamper = {
     datagramIn(bytes) {
-      const hasPacket = bytes.length > MACHINE_AT + MACHINE_BYTES; // a sealed one may be a number alone
+      const hasPacket = bytes.length > MACHINE_AT + MACHINE_BYTES; // an encrypted datagram may contain only a number
       if (hasPacket && how.includes("gossip") && packets.length < KEPT_MAX) packets.push(bytes.slice());
     },
     frameIn(conn, bytes) {
@@ -100,7 +99,10 @@ export function betray(host: Host, how: readonly Lie[], { draws, links, network,
   };
   host.setTamper(tamper);
 
-  /** Old packets are answered, and each answer brings more of them: without an end to that, there is none. */
+  /**
+   * Rate-limits outgoing datagrams. Each replayed packet causes a response that triggers more replays, so the traffic
+   * would grow without limit.
+   */
   function isOverdone(): boolean {
     const second = Math.floor(timeline.now() / SECOND);
     if (second !== counted) sent = 0;
@@ -110,7 +112,7 @@ export function betray(host: Host, how: readonly Lie[], { draws, links, network,
   }
 }
 
-/** The same listing, which every other server sends in the order of its names. */
+/** Reverses the entries of a listing response. Honest servers send them sorted by name. */
 function backwards(frame: Uint8Array): Uint8Array {
   const isListing = readFrame(frame)?.type === "GetBaseDir" && frame[1] === RESPONSE;
   const dirs = frame.findIndex((_, at) => DIRS.every((byte, place) => frame[at + place] === byte));
@@ -128,11 +130,11 @@ function backwards(frame: Uint8Array): Uint8Array {
 }
 
 const RESPONSE = 2;
-const DIRS = [0x64, 0x64, 0x69, 0x72, 0x73]; // the text `dirs`
+const DIRS = [0x64, 0x64, 0x69, 0x72, 0x73]; // the CBOR text string "dirs"
 const MAP = 0xa0;
-const SHORT_MAX = 23; // what the head of an item tells by itself
+const SHORT_MAX = 23; // largest value that fits in the first byte of a CBOR item
 
-/** Behind an item of definite length. */
+/** Returns the offset just past the definite-length CBOR item at `at`. */
 function endOfItem(bytes: Uint8Array, at: number): number {
   const head = bytes[at] ?? 0;
   const [major, info] = [head >> 5, head & 31];
@@ -146,7 +148,10 @@ function endOfItem(bytes: Uint8Array, at: number): number {
   return end;
 }
 
-/** A frame with another byte string in place of `data`, which is a view of it. The other one may have another length if it comes last. */
+/**
+ * Returns a copy of the frame with `other` in place of `data`, a view into the frame. Their lengths may differ only if
+ * `data` is the last item.
+ */
 function withData(frame: Uint8Array, data: Uint8Array, other: Uint8Array): Uint8Array {
   const start = data.byteOffset - frame.byteOffset;
   if (data.length === other.length) {
@@ -158,7 +163,7 @@ function withData(frame: Uint8Array, data: Uint8Array, other: Uint8Array): Uint8
   const head = start - (heads.at(-1) ?? 1);
   const copy = new Uint8Array(head + LENGTH_BYTES_MAX + other.length);
   copy.set(frame.subarray(0, head));
-  copy[head] = 0x5a; // a byte string with a length of four bytes
+  copy[head] = 0x5a; // CBOR header of a byte string with a 4-byte length
   new DataView(copy.buffer).setUint32(head + 1, other.length);
   copy.set(other, head + LENGTH_BYTES_MAX);
   return copy;
@@ -166,7 +171,9 @@ function withData(frame: Uint8Array, data: Uint8Array, other: Uint8Array): Uint8
 
 const LENGTH_BYTES_MAX = 5;
 
-/** The length in a CBOR head of so many bytes; -1 when there is none of a byte string. */
+/**
+ * Decodes the length from a CBOR byte string header of the given size. Returns -1 if there is no such header at `at`.
+ */
 function lengthAt(frame: Uint8Array, at: number, bytes: number): number {
   const first = frame[at] ?? 0;
   if (bytes === 1) return first >> 5 === 2 && (first & 31) < 24 ? first & 31 : -1;
@@ -176,16 +183,16 @@ function lengthAt(frame: Uint8Array, at: number, bytes: number): number {
   return length;
 }
 
-/** What another machine said, in the name of the machine that says this. */
+/** Returns a copy of another server's packet that carries this server's machine ID. */
 function said(another: Uint8Array, own: Uint8Array): Uint8Array {
   const copy = another.slice();
   copy.set(own.subarray(MACHINE_AT, MACHINE_AT + MACHINE_BYTES), MACHINE_AT);
   return copy;
 }
 
-/** The same packet, with a text of open length in place of the name in front of the machine id. */
+/** Re-encodes the packet's `machine_id` key as an indefinite-length CBOR string. */
 function opened(packet: Uint8Array): Uint8Array {
-  const end = MACHINE_AT - 1; // of that name
+  const end = MACHINE_AT - 1; // end offset of the `machine_id` key
   const copy = new Uint8Array(packet.length + 2);
   copy.set(packet.subarray(0, 1));
   copy[1] = 0x7f;
@@ -195,12 +202,15 @@ function opened(packet: Uint8Array): Uint8Array {
   return copy;
 }
 
-/** Half of all addresses. */
+/** Selects the half of all addresses that receive stale gossip. */
 function isToldTheOld(to: Address): boolean {
   return /[13579]:/.test(to);
 }
 
-/** Of the same length: other bytes of the older text or new ones, a step beyond either, or the older text again and again. */
+/**
+ * Corrupts an index delta without changing its length: it goes out of bounds, repeats the older index, or has one
+ * flipped bit.
+ */
 function falseDifference(honest: Uint8Array, stream: Prng): Uint8Array {
   const copy = honest.slice();
   const how = below(stream, 3);
@@ -220,7 +230,7 @@ function hostileIndex(text: Uint8Array, stream: Prng): Uint8Array {
     case 2:
       return new Uint8Array(0);
     default: {
-      // Every entry twice, in front of the footer.
+      // Duplicate every entry before the footer.
       const twice = new Uint8Array(text.length + Math.max(0, lines));
       twice.set(text.subarray(0, Math.max(0, lines)));
       twice.set(text, Math.max(0, lines));
@@ -229,7 +239,10 @@ function hostileIndex(text: Uint8Array, stream: Prng): Uint8Array {
   }
 }
 
-/** `/sub0/plain` becomes `/../../lain`: the same length, so that only the digest tells. */
+/**
+ * Overwrites the start of a path in the index with `/../`. The length stays the same, so only the hash reveals the
+ * change.
+ */
 function climbing(text: Uint8Array): Uint8Array {
   const copy = text.slice();
   const at = copy.findIndex((byte, start) => byte === 0x0a && copy[start + 1] === 0x2f);

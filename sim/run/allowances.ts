@@ -1,4 +1,7 @@
-/** What a script allows the servers after its faults: how much time they get to agree, and what is not expected of them. */
+/**
+ * Derives from a script how long the servers may take to converge after the last fault, and which checks do not apply
+ * to it.
+ */
 import { DEFAULT_LIMITS } from "../../kernel/config.ts";
 import { NOT_TEXT } from "../disk/content.ts";
 import { roundsToConverge } from "../oracle/oracle.ts";
@@ -7,58 +10,64 @@ import { MILLISECOND, SECOND } from "../world/timeline.ts";
 import type { Cluster } from "./cluster.ts";
 import { hasRivals } from "./heal.ts";
 
-/** Times are microseconds. The functions below say what each means. */
+/**
+ * Time limits (in microseconds) and exemptions for one script. Each is documented at its implementation in
+ * `allowancesOf`.
+ */
 export type Allowances = Record<"isOperated" | "isMixed", boolean> &
   Record<"isSteady" | "isCalm" | "isNeverQuiet", () => boolean> &
   Record<"rounds" | "patience" | "unchecked" | "latest" | "slowest" | "slowestBound", () => number> &
   Record<"unheard", (host: string) => number>;
 
-const SLOWEST_BITS = 10_000_000; // a line without a bound is judged as if it were this slow
-const UNLISTED = 10 * SECOND; // a server that no peer file names hears no peer: so often it asks
-const LIED_TO = 40 * SECOND; // a server that lies is asked again and again, each time a while later
-export const ABANDON = 125 * SECOND; // a download without a source is given up after two minutes without a block
-const REFUSED = 120 * SECOND; // an image whose exchange was refused is not taken again for so long
-/** Codes after which an image of a peer rests for as long as the disk has said so, and no longer than that. */
+const SLOWEST_BITS = 10_000_000; // bits per second assumed for a link without a bandwidth limit
+const UNLISTED = 10 * SECOND; // polling interval of a server that no peer lists, and that therefore gets no gossip
+const LIED_TO = 40 * SECOND; // allows for repeated requests to a Byzantine server, with growing backoff
+export const ABANDON = 125 * SECOND; // a download without a source is aborted after two minutes without a block
+const REFUSED = 120 * SECOND; // backoff before retrying an image whose atomic switch failed
+/** Disk error codes after which a download backs off for at most as long as the error has persisted. */
 const OBSTACLES: readonly string[] = ["read_only", "not_permitted"];
-const OLD = 30 * SECOND; // copies of packets that come so late
-const NARROW_BITS = 100_000; // gossip alone fills such a line
-const BROKEN = 35 * SECOND; // a server that never answers is asked three times
-export const HOOKED = 15 * SECOND; // commands that began before the faults ended, a few at once
-const UNREAD = 9 * SECOND; // a directory that the disk does not show is looked at again no sooner
+const OLD = 30 * SECOND; // duplicate packets delayed by more than this prevent quiescence
+const NARROW_BITS = 100_000; // gossip alone saturates a link this slow
+const BROKEN = 35 * SECOND; // allows for three requests to a server that never responds
+export const HOOKED = 15 * SECOND; // allows for hooks that started before the faults ended, which run a few at a time
+const UNREAD = 9 * SECOND; // minimum delay before a server rescans a directory that it could not read
 
 export function allowancesOf(cluster: Cluster): Allowances {
   const { script, world, nodes, clients } = cluster;
   const { gossipIntervalMs, requestMs } = { ...DEFAULT_LIMITS, ...script.cluster.limits };
   const deeds = script.lines.map(({ verb }) => deedOf(verb));
   const has = (...kinds: readonly Verb["kind"][]): boolean => deeds.some(({ kind }) => kinds.includes(kind));
-  /** Some server is configured in another way than at the beginning: it may take other images than the others. */
+  /** True if the script changes a server's configuration or keys, so it may accept different images than its peers. */
   const isOperated = has("reload", "keys");
-  /** Some servers take what the check of others refuses, in the place of what those wait for. */
+  /**
+   * True if some servers have no check hook, so they may replace the version that the others need with a rejected one.
+   */
   const isMixed =
     script.cluster.hooks !== undefined &&
     script.lines.some(
       ({ verb }) => verb.kind === "config" && (verb.isHookless === true || verb.old === true),
     );
 
-  /** So long news may take to reach all servers. */
+  /** Returns the time that gossip may need to reach every server. */
   function rounds(): number {
     return roundsToConverge(nodes.size, 1) * Math.max(SECOND, gossipIntervalMs * MILLISECOND);
   }
 
-  /** What some faults cost beyond the rounds, also when they are over. */
+  /** Returns the extra convergence time needed for the timeouts and backoffs that outlast the script's faults. */
   function patience(): number {
     const listed = everyoneIsListed() ? 0 : UNLISTED;
     const flips = deeds.some((verb) => verb.kind === "link" && (verb.flip?.hits ?? 0) > 0);
-    const lied = cluster.hostile.size === 0 && !flips ? 0 : LIED_TO; // a damaged block looks like a lie
-    // On a link that loses nothing only a question that was damaged has no answer.
+    const lied = cluster.hostile.size === 0 && !flips ? 0 : LIED_TO; // a corrupted block looks like a Byzantine source
+    // Half-open or stalled connections and corrupted frames leave requests without a response until they time out.
     const ended = has("halve", "stall");
     const hanging = Math.max(0, cluster.hangsUntil - world.timeline.now());
     const broken = script.cluster.core === undefined ? 0 : BROKEN;
-    // While a listed server is off, the others cannot know whether it can hold names that are not UTF-8.
+    // While a listed server is down, its peers cannot know whether it supports non-UTF-8 names, so they reject the
+    // image and back off.
     const isRefused = (verb: Verb): boolean =>
       verb.kind === "upload" ? verb.content >= NOT_TEXT : verb.kind === "fail" && verb.code === "unsupported";
     const refused = deeds.some(isRefused) ? REFUSED : 0;
-    // Where a path keeps its first image, an incomplete one without a source is in the way until it is given up.
+    // In append-only mode, an incomplete image without a source blocks its path until the download is aborted.
     const keeps = deeds.some((deed) => "append" in deed && deed.append === true);
     const robbed = deeds.some(isRobbery);
     const kept =
@@ -81,26 +90,31 @@ export function allowancesOf(cluster: Cluster): Allowances {
     );
   }
 
-  /** For as long as a disk has hidden a directory, its server may wait before it looks again. */
+  /**
+   * Returns the rescan backoff for an unreadable directory, which may be as long as the directory has been unreadable.
+   */
   function unread(): number {
     const since = world.timeline.now() - cluster.unreadSince;
     return since < 0 ? 0 : Math.max(UNREAD, since);
   }
 
-  /** With a shorter bound than usual servers may have given up what the only one that has it could not store, and leave it alone. */
+  /**
+   * Returns the retry backoff that applies if the script shortens `abandonMs`, because servers may then have aborted a
+   * download early.
+   */
   function givenUp(): number {
     const { abandonMs = Infinity } = script.cluster.limits ?? {};
     return world.timeline.now() < abandonMs * MILLISECOND ? 0 : REFUSED;
   }
 
-  /** A server leaves a version alone for a while whose check has not ended in time. */
+  /** Returns the remaining backoff for a version whose check hook timed out. */
   function unchecked(): number {
     return Math.max(0, cluster.hookFailedAt + REFUSED - world.timeline.now());
   }
 
   /**
-   * Since when a disk may have said that it takes nothing: so long it may be left alone from now on. A further signature of an image
-   * that it has rests for the longest time.
+   * Returns the backoff after a disk has rejected writes, which may last as long as the time since the first such
+   * fault. An additional signature for an existing image gets the maximum backoff.
    */
   function rested(): number {
     const first = script.lines.find(isObstacle);
@@ -115,7 +129,10 @@ export function allowancesOf(cluster: Cluster): Allowances {
     return deed.kind === "fail" && OBSTACLES.includes(deed.code);
   }
 
-  /** No client waits for a server that is not there, or that cannot be known by its name. */
+  /**
+   * Returns true if membership and configuration never change, so no client waits for a server that is absent or
+   * unidentifiable.
+   */
   function isSteady(): boolean {
     return !isOperated && !has("leave", "peers", "names", "config") && !deeds.some(isClone);
   }
@@ -124,8 +141,10 @@ export function allowancesOf(cluster: Cluster): Allowances {
     return (verb.kind === "join" || verb.kind === "start") && verb.machine !== null;
   }
 
+  /** Returns true if the script has no faults, so the stricter fault-free checks apply. */
   function isCalm(): boolean {
-    if (script.cluster.clean !== undefined) return false; // what is removed soon is not everywhere
+    // Auto-clean may remove an image before it reaches every server.
+    if (script.cluster.clean !== undefined) return false;
     const refused = script.cluster.hooks?.check ?? [];
     return script.lines.every(
       ({ at, verb }) =>
@@ -134,10 +153,10 @@ export function allowancesOf(cluster: Cluster): Allowances {
         verb.kind === "read" ||
         verb.kind === "look" ||
         verb.kind === "record" ||
-        // A client that wants the reports of a few servers does not wait for all.
+        // A client that needs only a few confirmations does not wait for every server.
         (verb.kind === "upload" &&
           !refused.includes(verb.content) &&
-          // The way back of a failed release wins, and has no client.
+          // If a canary release fails, its pre-signed rollback wins, and that version has no client.
           (verb.canary === undefined || script.cluster.hooks?.after?.includes(verb.content) !== true) &&
           verb.key === "known" &&
           verb.skew === 0 &&
@@ -145,7 +164,9 @@ export function allowancesOf(cluster: Cluster): Allowances {
     );
   }
 
-  /** A server starts with another disk: peers that have heard of its images wait for blocks that no server has any more. */
+  /**
+   * Returns true if the action deletes images or replaces a disk, so peers may wait for blocks that no longer exist.
+   */
   function isRobbery(verb: Verb): boolean {
     return (
       verb.kind === "remove" || (verb.kind === "crash" && !["weak", "ordered", "kept"].includes(verb.disk))
@@ -153,30 +174,36 @@ export function allowancesOf(cluster: Cluster): Allowances {
   }
 
   /**
-   * Append-only conflicts stay, and so do differing configurations: such servers tell each other so. Old copies of
-   * packets, and lines that are behind by minutes, bring news that no longer are.
+   * Returns true if the cluster may never become quiescent. Append-only conflicts and differing configurations keep the
+   * digests different, and very late packets or congested links keep delivering stale gossip.
    */
   function isNeverQuiet(): boolean {
     if (latest() > OLD || slowest() < NARROW_BITS) return true;
     if (isOperated || has("config")) return true;
-    // A server keeps a version out whose files were changed during its check.
+    // A server permanently rejects a version whose files were modified during its check hook.
     const isEdited = has("edit");
     if (isEdited && script.cluster.hooks?.check != null) return true;
     if (cluster.oracle.hooks.wasMisled() || cluster.oracle.isHalfReleased()) return true;
-    // Where only a signature was refused, the image is here, and it rests longest: until then two listings differ.
+    // If a disk error blocks only a new signature, the listings differ for the whole of the maximum backoff.
     if (isSignedAgain() && script.lines.some(isObstacle)) return true;
-    // A server that keeps other images than its peers tells them so, and so does one that cannot know how old an image is.
+    // Listings keep differing if servers retain different images, or disagree about the age of an image.
     if (script.cluster.clean !== undefined && (isSignedAgain() || has("keep", "clock"))) return true;
     return script.cluster.append && (hasRivals(cluster) || isPutInTheWay());
   }
 
-  /** Another program has put a directory where an image belongs, and an append-only server never replaces it. */
+  /**
+   * Returns true if another program creates a directory at an upload's path, which an append-only server never
+   * replaces.
+   */
   function isPutInTheWay(): boolean {
     const paths = new Set([...clients.values()].map(({ upload }) => upload.path));
     return deeds.some((verb) => verb.kind === "put" && paths.has(verb.path));
   }
 
-  /** To a server that has removed an image already it is new, and to another one as old as before. */
+  /**
+   * Returns true if an image is signed twice. It then looks new to a server that has already removed it, but old to the
+   * others.
+   */
   function isSignedAgain(): boolean {
     const all = script.lines.flatMap(({ at, verb }) => {
       const deed = deedOf(verb);
@@ -192,7 +219,7 @@ export function allowancesOf(cluster: Cluster): Allowances {
     );
   }
 
-  /** How late a second copy of a packet may be. */
+  /** Returns the maximum delay of a duplicated packet. */
   function latest(): number {
     return script.lines.reduce(
       (late, { verb }) => Math.max(late, (verb.kind === "link" && verb.late) || 0),
@@ -210,16 +237,18 @@ export function allowancesOf(cluster: Cluster): Allowances {
     );
   }
 
-  /** Number of peers that a server greets in every round because none may answer it. */
+  /** Returns the number of peers that an unlisted server greets in every round, because none of them responds. */
   function unheard(host: string): number {
     return isListed(host) ? 0 : (nodes.get(host)?.peers.length ?? 0);
   }
 
+  /** Returns the bandwidth of the slowest link, in bits per second. */
   function slowest(): number {
     const lanes = world.hosts().flatMap(({ station }) => [station.up, station.down]);
     return lanes.reduce((least, lane) => Math.min(least, lane.bitsPerSecond), SLOWEST_BITS);
   }
 
+  /** Returns the lower of the configured upload and download limits, in bits per second. */
   function slowestBound(): number {
     const { uploadRate = Infinity, downloadRate = Infinity } = script.cluster;
     return 8 * Math.min(uploadRate, downloadRate);

@@ -1,6 +1,6 @@
 /**
- * A client that has a version open, as a mount: the kernel's reader that lives on, and a program that reads drawn blocks again and
- * again until its time is over.
+ * A client that keeps a version open, as a mount does. It combines the kernel's long-lived reader with an application
+ * that reads random blocks until its time is up.
  */
 import type { Machine } from "../../adapters/port.ts";
 import type { Effect } from "../../kernel/effect.ts";
@@ -10,10 +10,10 @@ import { below, chance, keyed } from "../../kernel/prng.ts";
 import { openedBy, type ReaderState, step, wakeAt } from "../../kernel/client/reader.ts";
 import type { Told } from "./participants.ts";
 
-const PAUSE_MS = 300; // at most, between two reads
-const RUN = 6; // blocks that a program reads at once, at most
+const PAUSE_MS = 300; // maximum pause between two reads
+const RUN = 6; // maximum number of consecutive blocks per read
 
-/** @param lastsMs  so long it reads after it has opened the version */
+/** @param lastsMs  how long the client keeps reading after it has opened the version */
 export function blockReader(
   state: ReaderState,
   seed: string,
@@ -39,7 +39,7 @@ export function blockReader(
     return effects;
   }
 
-  /** Some blocks one after the other. Those that are coming ahead may be wanted at once. */
+  /** Requests a random range of consecutive blocks. One request in three is marked as read-ahead. */
   function read(now: Now): readonly Effect[] {
     const count = openedBy(state)?.index.blockCount ?? 0;
     readAt = now.mono + 1 + below(draw, PAUSE_MS);

@@ -1,4 +1,7 @@
-/** The kernel as the cast of a script: nodes, uploaders and storage programs as production composes them. */
+/**
+ * Ciruela's kernel as the protocol under test: composes servers, uploaders and storage routines in the same way as
+ * production does.
+ */
 import {
   type Config,
   DEFAULT_LIMITS,
@@ -34,9 +37,10 @@ import type { Cast, ClientSpec, Lookup, NodeSpec, Seen } from "./participants.ts
 import { MILLISECOND } from "../world/timeline.ts";
 import { OPEN } from "../../kernel/security.ts";
 
+/** The kernel with its default limits, as the protocol under test (the "cast"). */
 export const kernelCast: Cast = castWith({});
 
-/** The same with other limits of the servers, whatever their scripts say. */
+/** Returns the kernel protocol with server limits that override those in the script. */
 export function castWith(limits: Partial<Limits>): Cast {
   return {
     speaks: true,
@@ -55,12 +59,12 @@ export function castWith(limits: Partial<Limits>): Cast {
   };
 }
 
-const TEAM = "team"; // directories name its keys in `upload-keys`
-/** Low enough for images of a run to have more. */
+const TEAM = "team"; // name of the key group that directories list in `upload-keys`
+/** The threshold for treating a stage as large, lowered so that simulated images can exceed it. */
 const LARGE_BYTES = 40_000;
 const SHELF = "source.digests" as FileName;
-const LOOK_MS = 2_000; // as `ciruela upload`
-const COLLECT_MS = 20_000; // a server that removes images collects their indexes within a run
+const LOOK_MS = 2_000; // the same as in `ciruela upload`
+const COLLECT_MS = 20_000; // short enough for the indexes of removed images to be collected within a run
 
 function configOf(spec: NodeSpec, limits: Limits): Config {
   return {
@@ -97,7 +101,10 @@ function directoriesOf(spec: NodeSpec): readonly DirectoryConfig[] {
   );
 }
 
-/** One key may write everywhere, the other where the configuration names its group. */
+/**
+ * Builds the key ring: the key `second` may write only where its group is configured, and any other key is a master
+ * key.
+ */
 function keysOf({ keys }: NodeSpec): KeyRing {
   const lasting = keys.filter(({ until }) => until === null);
   const team = lasting.filter(({ key }) => key === "second").map(({ publicKey }) => publicKey);
@@ -147,7 +154,10 @@ function nodeProcess(spec: NodeSpec, { seed, now }: Start, limits: Limits): Proc
 
 const NOWHERE = "/nowhere/first" as VPath;
 
-/** Servers that take one path of a connection refuse the second one, unless the client sends its destinations in turns. */
+/**
+ * Prepends a dummy upload as its own batch. Servers that accept only one path per connection reject the real upload
+ * unless batching works.
+ */
 function withFirstTurn(config: uploader.UploaderConfig): uploader.UploaderConfig {
   const first = config.uploads.map(
     ({ source }) => ({ source, path: NOWHERE, mode: "replace", oldImage: null }) as const,
@@ -166,7 +176,7 @@ function clientProcess(spec: ClientSpec, { seed, now, crypto }: Start): Process 
         path: path as VPath,
         mode,
         oldImage: spec.oldImage as ImageId | null,
-        mustHaveFiles: mode === "replace", // as `ciruela upload` without --allow-empty
+        mustHaveFiles: mode === "replace", // like `ciruela upload` without --allow-empty
         ...(spec.canary === undefined
           ? {}
           : {
@@ -192,7 +202,7 @@ function clientProcess(spec: ClientSpec, { seed, now, crypto }: Start): Process 
       : uploader.succeeded(state);
   const clock = (at: Now): Now => (spec.upload.frozen ? { mono: at.mono, wall: now.wall } : at);
   let image = spec.known as ImageId | null;
-  /** Says what is signed, and with which status the program ends, as marks: no effect carries these. */
+  /** Adds trace events for the signed version and the exit status, because no effect carries that information. */
   const withMark = (effect: Effect): readonly Effect[] => {
     if (effect.kind === "report" && "path" in effect.report && effect.report.path === NOWHERE) return [];
     if (effect.kind === "report" && effect.report.type === "scanned") image = effect.report.image;
@@ -221,7 +231,7 @@ function clientProcess(spec: ClientSpec, { seed, now, crypto }: Start): Process 
   };
 }
 
-/** The hashes of a tree that its client has computed before. */
+/** Computes the block hashes of a partial upload, which a real client would already have. */
 function preparedOf({ tree, blocks, runs }: Part, crypto: Crypto): uploader.Prepared {
   for (const [at, bytes] of blocks.entries())
     tree.hashes.set(crypto.digestBytes(tree.hashName, bytes), at * 32);
@@ -247,13 +257,14 @@ function observe(host: NodeSpec | ClientSpec, seen: Seen, lookup: Lookup): reado
   const [path, image] = [String(fields["path"]), String(fields["image"])];
   const ids = lookup.uploadsOf(path, image, Number(fields["timestamp"]));
   const fresh = mark === "upload_accepted";
-  const exact = mark === "download_started"; // with the time of its signature
+  const exact = mark === "download_started"; // this trace event includes the signature timestamp
   return ids.map((upload) => ({ kind, upload, host: host.name, fresh, exact }));
 }
 
 /**
- * A download begins only under a verified signature and a durable upload record, also when a power cut came before the client
- * was told. A server that reports it as done reports that to its peers: a promise like a receipt.
+ * Maps trace events to ledger observations. A started download counts as accepted, because it requires a verified
+ * signature and a durable upload record, even if a power cut preceded the response to the client. A finished download
+ * counts as confirmed, because the server announces it to its peers.
  */
 const MEANING: ReadonlyMap<string, "accepted" | "acknowledged"> = new Map([
   ["upload_accepted", "accepted"],

@@ -1,9 +1,9 @@
 /**
- * A source that another program switches between two trees while its client scans it, and the invariant `source_mixed`: the tree
- * that the client seals is one of those two.
+ * Simulates another program that switches a source directory between two trees while the client scans it. Checks the
+ * invariant `source_mixed`: the client must index one of those two trees.
  *
- * The other judges know only the tree that the script's line names. So the source is left in that state when the scan ends, and a
- * client that has rightly sealed the other tree is stopped before it signs.
+ * The other checkers know only the tree named in the script. The source is therefore left in that state when the scan
+ * ends, and a client that has correctly indexed the other tree is stopped before it signs.
  */
 import type { Effect } from "../../kernel/effect.ts";
 import type { IndexBody } from "../../kernel/index/builder.ts";
@@ -20,19 +20,21 @@ import type { Process } from "../world/host-types.ts";
 
 export type ChangingSource = {
   readonly client: string;
-  /** The tree of the script's line, which the source has after the last switch, and the other one. */
+  /**
+   * `final` is the tree named in the script, which the source holds after the last switch. `other` is the alternative.
+   */
   readonly final: Content;
   readonly other: Content;
   readonly switches: number;
-  /** Disk calls of the scan before each switch. */
+  /** Number of disk calls that the scan makes between switches. */
   readonly every: number;
-  /** Replaces the tree on the client's disk in one step. */
+  /** Atomically replaces the tree on the client's disk. */
   readonly change: (from: Content, to: Content) => void;
 };
 
 const SCAN_REQUESTS: readonly DiskRequest["kind"][] = ["walk", "digest_files", "verify_source"];
 
-/** Puts the source into its first state, and returns a wrapper for the processes of its client. */
+/** Puts the source directory into its initial state, and returns a wrapper for the client's processes. */
 export function startChanging(source: ChangingSource): (process: Process, crypto: Crypto) => Process {
   const { client, final, other, switches, every, change } = source;
   let left = switches;
@@ -63,7 +65,10 @@ export function startChanging(source: ChangingSource): (process: Process, crypto
     return next.value;
   }
 
-  /** Each switch spoils at most one scan, so a client that gives up after fewer is left to `source_blamed`. */
+  /**
+   * Each switch invalidates at most one scan, so `source_changed` is justified only after `SCANS_MAX` switches. An
+   * earlier one is a `source_blamed` violation.
+   */
   const isExcused = (effect: Effect): boolean =>
     effect.kind === "report" &&
     effect.report.type === "error" &&

@@ -1,6 +1,6 @@
 /**
- * When clients end: soon after their version has given way at a server to which they are connected, and not because a server has missed
- * the version that they go back from.
+ * Checks when uploading clients exit. A client must exit soon after a connected server supersedes its version, and a
+ * rollback must not fail merely because one server missed the version that it replaces.
  */
 import type { TraceFields } from "../../kernel/log-events.ts";
 import { isLess, type Signed } from "../oracle/ledger.ts";
@@ -12,7 +12,7 @@ import type { World } from "../world/world.ts";
 import { imageAt } from "./histories.ts";
 import type { ClientSpec, NodeSpec } from "./participants.ts";
 
-/** What is known of the clients and their servers. */
+/** The parts of the cluster state that these checks need. */
 type Cluster = {
   readonly script: Script;
   readonly world: World;
@@ -26,9 +26,16 @@ type Cluster = {
   readonly signedBy: (client: string) => Signed | null;
 };
 
-/** A client waits 3 s for the word of other servers, and then 2 s for a survey that says why they lack the image. */
+/**
+ * A client waits 3 s for other servers to report, and then 2 s for a survey that explains why they are missing the
+ * image.
+ */
 const ENDS_WITHIN = 6 * SECOND;
 
+/**
+ * Handles a server's trace event. If it supersedes a connected client's version, checks later that the client has
+ * exited.
+ */
 export function gaveWay(cluster: Cluster, server: Host, mark: string, fields: TraceFields): void {
   const { clients, world, hostile, script, disturbedAt } = cluster;
   const placeOf = (image: unknown): string => `${server.name} ${String(fields["path"])} ${String(image)}`;
@@ -41,7 +48,7 @@ export function gaveWay(cluster: Cluster, server: Host, mark: string, fields: Tr
   for (const spec of clients.values()) {
     const client = world.host(spec.name);
     if (client === undefined || !hasGivenWay(cluster, spec, mark, fields)) continue;
-    // The server has told its end already, and the client waits for those of others.
+    // The server has already reported the abort, so the client is waiting for other servers.
     if (cluster.givenUp.has(placeOf(cluster.signedBy(spec.name)?.image))) continue;
     const process = client.machine();
     const isWell = (): boolean =>
@@ -52,7 +59,7 @@ export function gaveWay(cluster: Cluster, server: Host, mark: string, fields: Tr
       world.links.areConnected(client.station, server.station);
     const isQuiet = ({ name }: Host): boolean => (disturbedAt.get(name) ?? -1) < since;
     if (!isWell()) continue;
-    // What the server has sent before goes first.
+    // Allow for the data that is already queued on the server's uplink.
     const queue = Math.max(0, Math.ceil(server.station.up.freeAt) - since);
     world.timeline.after(ENDS_WITHIN + longestDelay(script) + queue, () => {
       if (!isWell() || !isQuiet(client) || !isQuiet(server)) return;
@@ -64,7 +71,9 @@ export function gaveWay(cluster: Cluster, server: Host, mark: string, fields: Tr
   }
 }
 
-/** A client has ended badly. */
+/**
+ * Checks that a client whose rollback failed had tried every reachable server that holds the version to be replaced.
+ */
 export function gaveUp(cluster: Cluster, { name, upload, known, oldImage }: ClientSpec): void {
   const { clients, disturbedAt, hostile, nodes, refused, signedBy, world } = cluster;
   const client = world.host(name);
@@ -101,17 +110,17 @@ function hasGivenWay(
 ): boolean {
   const own = signedBy(name);
   if (own === null || upload.path !== path) return false;
-  // Such a line does not say which signature has lost, where the image has several.
+  // If the image has several signatures, the trace event does not identify the one that lost.
   const isAlone = [...clients.values()].every(
     (each) => each.name === name || each.upload.path !== path || signedBy(each.name)?.image !== image,
   );
   if (mark !== "download_done") return own.image === image && isAlone;
-  // Another image does not end an upload that only adds: each server keeps the one that it got first.
+  // Another image does not end an append, because each server keeps the image that it received first.
   if (upload.mode === "append") return false;
   return own.image !== image && isLess(own, { image: String(image), timestamp: Number(timestamp) });
 }
 
-/** There and back. */
+/** Returns the longest round-trip delay that the script configures. */
 function longestDelay({ lines }: Script): number {
   return lines.reduce((longest, { verb }) => {
     const deed = deedOf(verb);

@@ -1,4 +1,7 @@
-/** The servers and clients of one run, the world that they live in, and the oracle that watches them. */
+/**
+ * Builds the cluster of one run: creates the simulated world, and connects its events to the oracle and the other
+ * checkers.
+ */
 import { OPEN } from "../../kernel/security.ts";
 import { DEFAULT_LIMITS } from "../../kernel/config.ts";
 import type { PublicKey } from "../../kernel/signature/public-key.ts";
@@ -35,76 +38,81 @@ import { createWorld, type World } from "../world/world.ts";
 import type { Fault } from "./failing-calls.ts";
 import { createWitness } from "./witness.ts";
 
-/** Names in a peer file, and where they lead. */
+/** The host names in a peer file, and the addresses that they resolve to. */
 export type PeerNames = { readonly list: PeerList; readonly leads: Map<string, Leads> };
 
 export type Cluster = {
   readonly script: Script;
   readonly world: World;
   readonly oracle: Oracle;
-  /** The promises of another protocol. */
+  /** The invariant checker of a custom protocol, or null when Ciruela is under test. */
   readonly own: OwnJudge | null;
   readonly watch: Watch;
   readonly tally: Tally;
   readonly deliveries: Deliveries;
-  /** What waits for a server to come to a phase. */
+  /** Actions that are waiting for a server to enter a protocol phase. */
   readonly triggers: Triggers;
   readonly nodes: Map<string, NodeSpec>;
   readonly clients: Map<string, ClientSpec>;
   readonly readers: Readers;
   readonly sites: Map<string, Site>;
   readonly faults: Map<string, Fault[]>;
-  /** Copies of disks, by server. */
+  /** Disk snapshots taken by the `save` verb, by server. */
   readonly saved: Map<string, DiskImage>;
-  /** Servers that went, that lie, and those whose images another program deleted. */
+  /** Servers that have left the cluster, and servers that are Byzantine. */
   readonly left: Set<string>;
   readonly hostile: Set<string>;
-  /** Clients by name that had a message damaged, to them or from them: they may have been told of something else. */
+  /**
+   * Names of the clients for which an incoming or outgoing message was corrupted, so their information may be wrong.
+   */
   readonly damaged: Set<string>;
-  /** Those of them that a server has refused since: it may have refused something else, and they say no more to it. */
+  /**
+   * Clients whose upload was rejected after a message was corrupted. The rejection may be spurious, but they do not
+   * retry that server.
+   */
   readonly misheard: Set<string>;
-  /** By `CLIENT ADDRESS` of each server that has refused an upload, the reason. */
+  /** The reason for each rejected upload, keyed by client name and server address. */
   readonly refused: Map<string, string>;
-  /** `SERVER PATH IMAGE` of each download that a server has given up for a reason of its own. */
+  /** Downloads that a server has aborted for a local reason, keyed by server, path and image. */
   readonly givenUp: Set<string>;
-  /** Clients with an image that a server has given up, or left for a newer one: it tells them once. */
+  /** Clients whose image a server has aborted or superseded. The server notifies them only once. */
   readonly deserted: Set<string>;
-  /** Servers from which an image was deleted since they started. */
+  /** Servers from which another program has deleted an image since they started. */
   readonly robbed: Set<string>;
-  /** Peer files as the operator wants them, where a fault has changed one. */
+  /** The original peer file of each server whose peer file a fault has changed. */
   readonly peerFiles: Map<string, NodeSpec["peers"]>;
-  /** Names in peer files that lead elsewhere than before, by server. */
+  /** By server: the peer file names whose DNS resolution the script has changed. */
   readonly peerNames: Map<string, PeerNames>;
-  /** What the next program of a server or client does not have, by name. */
+  /** By host name: the protocol features that are disabled from its next process start. */
   readonly disabled: Map<string, Features>;
-  /** Keys and modes that an operator has set, the newest last. */
+  /** The security modes and cluster keys that the script has set, oldest first. */
   readonly secured: SecureVerb[];
-  /** What has become of keys everywhere: null for one that is gone. */
+  /** Changes to signing keys that apply to all servers. The value is null for a removed key. */
   readonly commonKeys: Map<SigningKey, KeyRule | null>;
   readonly publicKeyOf: (key: SigningKey) => PublicKey;
-  /** What a client has signed; null while it has not. */
+  /** Returns the version that a client has signed, or null if it has not signed yet. */
   readonly signedBy: (client: string) => Signed | null;
-  /** When a server's clock was last set. */
+  /** Time of the last wall clock step, by server. */
   readonly steps: Map<string, number>;
-  /** When a fault has last hit a server or client. */
+  /** Time of the last fault, by server or client name. */
   readonly disturbedAt: ReadonlyMap<string, number>;
-  /** Some copy was damaged or lost, by a fault. */
+  /** True if a fault has corrupted or destroyed a copy of an image. */
   spoilt: boolean;
-  /** The faults are over. */
+  /** True once the fault phase of the run has ended. */
   healed: boolean;
-  /** Until when a call of some disk hangs. */
+  /** The time until which some disk call hangs. */
   hangsUntil: number;
-  /** When the time of a command was over last; -Infinity: never. */
+  /** Time of the last hook timeout, or -Infinity if there was none. */
   hookFailedAt: number;
-  /** Since when some server could not read a directory; Infinity: never. */
+  /** The first time at which a server could not read a directory, or Infinity if that never happened. */
   unreadSince: number;
-  /** Bytes of all uploads. */
+  /** Total size of all uploads, in bytes. */
   bytes: number;
 };
 
-/** What comes from others is written for these. */
+/** Disk requests that write downloaded data, and so count as progress. */
 const ARRIVING: readonly DiskRequest["kind"][] = ["store_index", "write_block", "write_blocks"];
-const SUPERVISOR = 2 * SECOND; // starts a server again that could not start
+const SUPERVISOR = 2 * SECOND; // delay before the supervisor restarts a server that has exited
 
 export function createCluster(script: Script, cast: Cast, options: RunOptions): Cluster {
   const crypto = options.crypto ?? createCrypto();
@@ -185,7 +193,7 @@ export function createCluster(script: Script, cast: Cast, options: RunOptions): 
         standstill.started(host.name);
         watch.started(host);
         secrecy.started(host.name, nodes.get(host.name)?.security ?? OPEN, world.timeline.now());
-        robbed.delete(host.name); // it looks for what it has lost
+        robbed.delete(host.name); // recovery detects the deleted images
         oracle.started(host.name, world.timeline.now(), sites.get(host.name));
       },
       stepped(host, told, wanted) {
@@ -201,10 +209,11 @@ export function createCluster(script: Script, cast: Cast, options: RunOptions): 
       },
       settled(host, mode) {
         const spec = nodes.get(host.name);
-        // A second request in the same turn finds the mode settled. The host still expects a step for each callback.
+        // A second request in the same tick finds the mode already settled. The host still expects a step for each
+        // callback.
         if (spec?.security?.follows !== true) return host.feed({ kind: "wake" });
         const security = { mode, keys: spec.security.keys };
-        nodes.set(host.name, { ...spec, security }); // as its database says from now on
+        nodes.set(host.name, { ...spec, security }); // the mode is persisted, so later restarts use it too
         host.station.secrets.security = security;
         host.feed({ kind: "security_changed", security });
       },
@@ -215,7 +224,7 @@ export function createCluster(script: Script, cast: Cast, options: RunOptions): 
       replaced(host, disk) {
         const [before, from] = [sites.get(host.name), sites.get(disk)];
         if (before === undefined) return;
-        // What the other server has taken under an earlier configuration is on this disk now.
+        // The cloned disk may hold versions that the other server accepted under an earlier configuration.
         const site = from?.isChanged === true ? { ...before, isChanged: true } : before;
         sites.set(host.name, site);
         oracle.replaced(site, from === undefined ? null : disk);
@@ -280,7 +289,7 @@ export function createCluster(script: Script, cast: Cast, options: RunOptions): 
 
   world.network.onChange(() => readers.changed(cluster));
 
-  /** Oracles judge what is inside of sealed datagrams. */
+  /** Unwraps encrypted datagrams, so that the checkers see plaintext. */
   function inPlain(host: Host, said: Said): Said {
     if (cluster.secured.length === 0 || !nodes.has(host.name)) return said;
     const state = host.inspect() as NodeState | null;
@@ -343,14 +352,17 @@ export function createCluster(script: Script, cast: Cast, options: RunOptions): 
   return cluster;
 }
 
-/** Hosts that are judged: those of the core that are still members, and do not lie. */
+/** Returns the servers that must converge: the core servers that have not left and are not Byzantine. */
 export function coreSites({ sites, left, hostile, script }: Cluster): readonly Site[] {
   return [...sites.values()].filter(
     ({ host }) => !left.has(host) && !hostile.has(host) && isCore(script, host),
   );
 }
 
-/** Whether a server is healed in the end; one that joined is when all are. */
+/**
+ * Returns true if a server recovers when the faults end. A server that joined later recovers only if the script defines
+ * no core.
+ */
 export function isCore({ cluster: { core } }: Script, name: string): boolean {
   return core === undefined || core.includes(name);
 }

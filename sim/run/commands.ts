@@ -1,4 +1,7 @@
-/** What commands of the operator do in a run: they look at the directory that they are given, and end as the script wants it. */
+/**
+ * Simulates the operator's hooks. Each hook reads the directory that it is given, and then succeeds, rejects or times
+ * out as the script specifies.
+ */
 import type { HookRun } from "../../kernel/effect.ts";
 import type { HookEnd } from "../../kernel/hook-report.ts";
 import { below, chance, type Prng } from "../../kernel/prng.ts";
@@ -17,12 +20,12 @@ type Surroundings = {
   readonly oracle: Oracle;
   readonly sites: ReadonlyMap<string, Site>;
   readonly healed: boolean;
-  /** When the time of a command was over last. */
+  /** Time of the last hook timeout. */
   hookFailedAt: number;
 };
 
 const SOON = 20 * MILLISECOND;
-/** One in so many commands takes a time of any length, up to a quarter more than it may. */
+/** One hook in this many runs for a random time of up to 125% of its timeout. */
 const LONG = 3;
 
 export function commandAt(cluster: Surroundings, host: string, run: HookRun, draw: Prng): Command {
@@ -48,7 +51,7 @@ export function commandAt(cluster: Surroundings, host: string, run: HookRun, dra
   };
 }
 
-/** Each content of a script says its number in a file of this name. */
+/** Reads the content number from the file `number`, which identifies generated content. */
 function numberIn(files: ReadonlyMap<string, Uint8Array>): number | null {
   const bytes = files.get("number");
   return bytes === undefined ? null : Number(textOfByteString(byteString(bytes)));

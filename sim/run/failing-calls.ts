@@ -1,11 +1,11 @@
-/** Calls of a disk that fail as a script wants it. */
+/** Injects errors into file-system calls, as the script's `fail` verb specifies. */
 import type { FsCall, FsCode } from "../../kernel/storage/call.ts";
 import type { Host } from "../world/host-types.ts";
 import { FAILING_CALLS } from "../script/script.ts";
 import type { Oracle } from "../oracle/oracle.ts";
 import type { Sight, Tally } from "./tally.ts";
 
-/** A call that fails the next `left` times. */
+/** An injected disk error. The next `left` matching calls fail with `code`. */
 export type Fault = {
   readonly call: FsCall["call"] | "*";
   readonly code: FsCode;
@@ -13,7 +13,7 @@ export type Fault = {
   left: number;
 };
 
-/** The cluster whose disks fail. */
+/** The parts of the cluster state that error injection needs. */
 type Cluster = {
   readonly faults: ReadonlyMap<string, readonly Fault[]>;
   readonly tally: Tally;

@@ -1,4 +1,4 @@
-/** What each verb of a script does to a cluster. `false`: it met nothing that it could change. */
+/** Executes the actions of a script, most of which inject a fault into the cluster. */
 import { unreachable } from "../../kernel/assert.ts";
 import { featuresWithout } from "../../kernel/features/feature.ts";
 import { below, keyed } from "../../kernel/prng.ts";
@@ -25,6 +25,7 @@ import { MILLISECOND, SECOND } from "../world/timeline.ts";
 const HOUR = 3_600 * SECOND;
 const YEAR = 8_766 * HOUR;
 
+/** Executes one action. Returns false if it had no effect, for example because its target does not exist. */
 export function perform(cluster: Cluster, cast: Cast, verb: Exclude<Verb, WhenVerb>): boolean {
   const { world, nodes, tally } = cluster;
   const { network, links } = world;
@@ -60,11 +61,11 @@ export function perform(cluster: Cluster, cast: Cast, verb: Exclude<Verb, WhenVe
     case "join":
       return join(cluster, cast, verb);
     case "config":
-      return nodes.has(verb.host); // it was read when the server was made
+      return nodes.has(verb.host); // the configuration was applied when the server was created
     case "disable":
       return disable(cluster, verb);
     case "fail": {
-      // Also of a client that has not begun yet.
+      // Record the fault by name, because it may target a client that has not started yet.
       const known = cluster.faults.get(verb.host) ?? [];
       const { call, code, count } = verb;
       cluster.faults.set(verb.host, [...known, { call, code, count, left: count }]);
@@ -79,7 +80,8 @@ export function perform(cluster: Cluster, cast: Cast, verb: Exclude<Verb, WhenVe
   if (verb.kind === "keys" && verb.host === "*") return changeKeys(cluster, cast, verb);
   if (verb.kind === "secure" && verb.host === "*") return secure(cluster, verb);
   const host = world.host(verb.host);
-  if (host === undefined) return false; // the line that made it was taken away
+  // The script line that created the host was removed, for example by the shrinker.
+  if (host === undefined) return false;
   if (isLifeVerb(verb)) return operate(cluster, cast, host, verb);
   const hit = (): void => tally.hit(verb.kind, host);
   switch (verb.kind) {
@@ -94,7 +96,7 @@ export function perform(cluster: Cluster, cast: Cast, verb: Exclude<Verb, WhenVe
       cluster.saved.set(host.name, host.disk.snapshot());
       return nodes.has(host.name);
     case "start":
-      // A client that ended does not come back by itself.
+      // Only servers can be started. A client that has exited stays down.
       if (!nodes.has(verb.host) || cluster.left.has(verb.host) || host.state() !== "down") return false;
       if (verb.machine !== null) rename(cluster, host, verb.machine);
       host.start();
@@ -199,7 +201,7 @@ function toAll(cluster: Cluster, verb: Extract<Deed, { kind: "crash" | "start" }
   return met;
 }
 
-/** Its machine id is another one from now on, and what it has stays. */
+/** Gives a server a new machine ID, and leaves its disk unchanged. */
 function rename(cluster: Cluster, host: Host, machine: string): void {
   const spec = cluster.nodes.get(host.name);
   if (spec === undefined) return;
@@ -208,8 +210,7 @@ function rename(cluster: Cluster, host: Host, machine: string): void {
   cluster.nodes.set(host.name, { ...spec, machine: machineOf(machine) });
 }
 
-/** Cut for a while, whole for a while, and so on until it ends or all is healed. */
-/** A running process keeps its program until the next one starts. */
+/** Disables protocol features on a host. A running process keeps its features until it restarts. */
 function disable(
   { disabled, nodes }: Cluster,
   { host, features }: Extract<Deed, { kind: "disable" }>,
@@ -220,6 +221,7 @@ function disable(
   return true;
 }
 
+/** Alternately cuts and heals a link, until the action's duration or the fault phase ends. */
 function flap(cluster: Cluster, verb: Extract<Deed, { kind: "flap" }>): boolean {
   const { world, tally } = cluster;
   const { network, timeline } = world;
@@ -271,7 +273,7 @@ function join(cluster: Cluster, cast: Cast, verb: Extract<Deed, { kind: "join" }
   return true;
 }
 
-/** It is stopped, and in no peer file. */
+/** Stops a server and removes it from every peer file. */
 export function leave(cluster: Cluster, host: Host): boolean {
   const { nodes, sites, oracle, left } = cluster;
   const site = sites.get(host.name);
@@ -312,7 +314,7 @@ function crash(cluster: Cluster, host: Host, how: string, only?: Place): boolean
   return true;
 }
 
-/** Of two disks one is replaced. */
+/** Returns a copy of a disk image in which only one root is replaced. */
 function withOne(here: DiskImage, root: RootName, from: DiskImage | null): DiskImage {
   const disk = new Map(here);
   const other = from?.get(root);
@@ -321,7 +323,10 @@ function withOne(here: DiskImage, root: RootName, from: DiskImage | null): DiskI
   return disk;
 }
 
-/** Not in the moment between the last look at a stage and its exchange: no server could notice that. */
+/**
+ * Corrupts or edits a file. It does nothing during a commit, because no server could detect damage between verifying a
+ * stage and switching to it.
+ */
 function damage(cluster: Cluster, host: Host, verb: Extract<Deed, { kind: "rot" | "edit" }>): boolean {
   const site = cluster.sites.get(host.name);
   if (site === undefined || host.requests().has("commit")) return false;
@@ -338,7 +343,10 @@ function damage(cluster: Cluster, host: Host, verb: Extract<Deed, { kind: "rot" 
   return true;
 }
 
-/** Not while its folders move: a name that comes between the look at a folder and its rename is one in the new version. */
+/**
+ * Adds a stray file to a replaced tree. It does nothing while the tree is being reused, because a file added just
+ * before a rename would enter the new version.
+ */
 function litter(host: Host, nth: number): boolean {
   const requests = host.requests();
   if (requests.has("prepare_stage") || requests.has("commit") || requests.has("keep_version")) return false;

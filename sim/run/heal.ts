@@ -1,6 +1,7 @@
 /**
- * The end of the faults. Every host of the core is well from now on, and so is every way between two of them and to
- * the clients; what is broken of the others stays broken for ever, and so do those that lie.
+ * Ends the fault phase of a run. All core servers and clients recover, and so do the links between them.
+ *
+ * Servers outside the core stay broken, and Byzantine servers stay Byzantine.
  */
 import { type Cluster, isCore } from "./cluster.ts";
 import { peerFileOf } from "./servers.ts";
@@ -12,7 +13,7 @@ import { freeSpace } from "./operator.ts";
 import { unmountVolumes } from "./volumes.ts";
 import { deedOf } from "../script/script.ts";
 
-const CLOCK_ERROR_MS_MAX = 150_000; // the operator sets a clock right that is further off
+const CLOCK_ERROR_MS_MAX = 150_000; // the operator corrects a clock that is further off than this
 
 export function heal(cluster: Cluster): void {
   const { world, nodes, clients, readers, script } = cluster;
@@ -40,7 +41,7 @@ export function heal(cluster: Cluster): void {
       host.clock.stepWall(-error);
       cluster.oracle.clockSet(name, -error, world.timeline.now());
     }
-    if (cluster.robbed.has(name)) host.crash("kept"); // it looks for what it has lost when it starts
+    if (cluster.robbed.has(name)) host.crash("kept"); // a restart makes the server detect its deleted images
     host.start();
   }
 }
@@ -74,8 +75,9 @@ function healPeerFiles(cluster: Cluster, heals: (name: string) => boolean): void
       peers.filter((peer) => !left.has(peer.name)),
     );
   }
-  // A server that lists only servers that lie, have lost their copies, keep another image for good, or went, cannot get what
-  // the others have; and no server asks the holder of the last copy when no peer file names it.
+  // Make every server list all the others if the current peer files could prevent convergence. A server cannot get an
+  // image if all its peers are Byzantine, have lost their copies, keep a conflicting image or have left. Likewise, no
+  // server contacts the holder of the last copy unless a peer file lists it.
   const members = [...nodes.keys()].filter((name) => !left.has(name));
   const alone = members.some((name) => !nodes.get(name)?.peers.some((peer) => members.includes(peer.name)));
   const differing =
@@ -88,13 +90,13 @@ function healPeerFiles(cluster: Cluster, heals: (name: string) => boolean): void
   }
 }
 
-/** Two uploads of one path. */
+/** Returns true if two uploads target the same path. */
 export function hasRivals({ clients }: Cluster): boolean {
   const paths = [...clients.values()].map(({ upload }) => upload.path);
   return new Set(paths).size < paths.length;
 }
 
-/** Servers with the machine id of another one that was there before. */
+/** Returns the servers that duplicate the machine ID of an earlier server. */
 function clonesIn({ nodes, world, left }: Cluster) {
   const seen = new Set<string>();
   const clones = [];

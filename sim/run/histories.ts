@@ -1,4 +1,4 @@
-/** Which versions servers have, and what their pages say of those that they keep and refuse. */
+/** Reads the current, retained and rejected versions from servers, and passes them to the history and hook checkers. */
 import type { VPath } from "../../kernel/ids.ts";
 import type { NodeState } from "../../kernel/node.ts";
 import { historyPagePath } from "../../kernel/page.ts";
@@ -20,35 +20,37 @@ type Cluster = {
   readonly sites: ReadonlyMap<string, Site>;
 };
 
-/** The present image of a path; null for none. */
+/** Returns the committed image at a path, or null if there is none. */
 export function imageAt({ world }: Pick<Cluster, "world">, host: string, path: string): string | null {
   return entryAt(world.host(host)?.inspect() ?? null, path).committed;
 }
 
-/** Whether a complete version waits there, for its check or for other servers. */
+/** Returns true if a complete download on this host is waiting for its check hook or for canary servers. */
 export function isHeldAt(host: Host): boolean {
   const state: Partial<NodeState> | null = host.inspect();
   return [...(state?.downloads?.running.values() ?? [])].some(({ phase }) => phase.kind === "held");
 }
 
-/** A process ends: the next one must know as much. */
+/** Records the retained versions when a process exits, so that the next process can be compared with them. */
 export function historyEnds(cluster: Cluster, host: Host): void {
-  // Before it has read its disk it knows less than the one before.
+  // Skip a process that has not finished recovery, because it does not know its history yet.
   if (!cluster.nodes.has(host.name) || host.station.state === "closed") return;
   const isClear = host.requests().size === 0 && cluster.sites.get(host.name)?.isChanged === false;
   cluster.oracle.histories.ends(host.name, isClear ? keptBy(cluster, host) : null);
 }
 
 export function historyBegins(cluster: Cluster, host: Host): void {
-  // A server that was reconfigured while it was down rightly omits the versions of paths that it no longer serves.
+  // A server that was reconfigured while it was down correctly omits the versions of paths that it no longer serves.
   if (cluster.sites.get(host.name)?.isChanged === true) return;
   cluster.oracle.histories.recovered(host.name, keptBy(cluster, host));
 }
 
-/** Of servers at rest. */
+/**
+ * Checks the retained versions of quiescent servers, and that each version rejected by a hook is reported as a problem.
+ */
 export function judgeHistories(cluster: Cluster, sites: readonly Site[]): void {
   const { oracle, script, world } = cluster;
-  // Without room on a disk kept versions go.
+  // A server that runs out of disk space deletes retained versions.
   const isShort = script.lines.some(({ verb }) => deedOf(verb).kind === "space");
   for (const site of sites) {
     const host = world.host(site.host);

@@ -1,11 +1,11 @@
-/** Routes the HTTP requests of a simulated server as `adapters/net/access.ts` and `http-server.ts` do. */
+/** Routes the HTTP requests of a simulated server in the same way as `adapters/net/access.ts` and `http-server.ts`. */
 import { mayOpen, type NodeState, pageFor } from "../../kernel/node.ts";
 import { CONFIRMATION, isRelayRequest, parseDelegatedRequest } from "../../kernel/relay.ts";
 import type { Proof } from "../../kernel/security.ts";
 import { planRelay } from "../../kernel/status.ts";
 import type { HttpAction, HttpHandler } from "../network/relay.ts";
 
-/** @param isOld  the server sends no machine id, does not relay, and has no page of confirmations */
+/** @param isOld  true to emulate 0.6.12, which sends no machine ID, does not relay, and has no confirmation endpoint */
 export function createHttpHandler(
   state: NodeState,
   isOld: boolean,

@@ -1,4 +1,6 @@
-/** An operator reads the status pages of a server while it runs. */
+/**
+ * Implements the `look` verb, which reads the status pages of a running server and checks them against its real state.
+ */
 import type { Health } from "../../kernel/status.ts";
 import { pageAt } from "../watch/watcher.ts";
 import type { Cluster } from "./cluster.ts";
@@ -6,12 +8,12 @@ import type { Host } from "../world/host-types.ts";
 import { Violation } from "../oracle/oracle.ts";
 import { SECOND } from "../world/timeline.ts";
 
-/** Requests of the disk that change which images there are. */
+/** Disk requests that change the set of images. */
 const CHANGING = ["recover", "adopt", "put_promise", "commit", "remove", "abort"];
-/** What has just happened is on the page by then. */
+/** A status error counts only if it persists this long, because the pages may briefly lag behind the disk. */
 const AGAIN = 2 * SECOND;
 
-/** False where no page can be read. */
+/** Checks a server's status pages. Returns false if the server is not serving them. */
 export function lookAt(cluster: Cluster, host: Host): boolean {
   const { world, script } = cluster;
   if (host.station.ear.page("/status/") === null) return false;
@@ -25,7 +27,7 @@ export function lookAt(cluster: Cluster, host: Host): boolean {
   return true;
 }
 
-/** Each page that the first one names can be read. */
+/** Checks that every endpoint listed on the index page can be read. */
 function readAllPages(host: Host): void {
   const { pages } = pageAt(host, "/") as { readonly pages: readonly string[] };
   const missing = pages.find((path) => !/^\/(list-dir|history)\//.test(path) && pageAt(host, path) === null);
@@ -39,14 +41,14 @@ function wrongAt({ oracle, sites, nodes, spoilt, hostile, faults }: Cluster, hos
   if (host.state() !== "running") return null;
   const health = wrongHealth(host);
   if (health !== null) return health;
-  // After a call that failed a server may not know which of two names an image has.
+  // After a failed disk call, the server may not know whether a rename took effect.
   const hasFailed = (faults.get(host.name) ?? []).some(({ left, count }) => left < count);
   const isSteady = !hasFailed && !CHANGING.some((kind) => host.requests().has(kind as never));
   const keys = [...(spec.beside ?? []), ...spec.directories].map(({ key }) => key);
   return oracle.wrongPage(site, keys, isSteady, (path) => pageAt(host, path));
 }
 
-/** A probe sends clients to a server exactly while it accepts them, and to none that is about to end. */
+/** Checks that the readiness probe succeeds exactly while the server accepts connections and is not stopping. */
 function wrongHealth(host: Host): string | null {
   const { ok, reason } = pageAt(host, "/readyz") as Health;
   const isOpen = host.station.state === "up";

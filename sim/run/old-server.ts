@@ -1,8 +1,9 @@
 /**
- * What others see of a server of 0.6.12: the few members of its status page, no feature, and its end at an image with a name that
- * is not UTF-8, which is told by the refusal of the disk. Everything else it does as ours do.
+ * Emulates a 0.6.12 server as its peers see it: a status page with few fields, no protocol features, and a crash on
+ * non-UTF-8 file names. In all other respects it behaves like a current server.
  *
- * The real one ends because it cannot encode such a name as the hint of a block request.
+ * The real 0.6.12 crashes because it cannot encode such a name in the hint of a block request. The emulation makes the
+ * disk reject the name instead.
  */
 import type { Features } from "../../kernel/features/feature.ts";
 import { NEWEST } from "../../kernel/page.ts";
@@ -15,12 +16,12 @@ export function asOldPage(page: Json): Json {
   return Object.fromEntries(Object.entries(page as object).filter(([name]) => MEMBERS.includes(name)));
 }
 
-/** A server without short listings stands for the releases before them, which have no page of single paths either. */
+/** Returns true if the endpoint is unavailable. A server without `short-listings` has no single-path query. */
 export function lacksPage({ features }: { readonly features: Features }, path: string): boolean {
   return path.startsWith(`${NEWEST}?`) && !features.includes("short-listings");
 }
 
-/** 0.6.12 asks no peer about names that are not UTF-8: the disk refuses them here, which stands for its crash. */
+/** Makes the disk reject non-UTF-8 names when it creates a stage, which stands in for the crash of 0.6.12. */
 export function asOldServer(request: DiskRequest): DiskRequest {
   return request.kind === "prepare_stage" ? { ...request, textOnly: true } : request;
 }

@@ -1,4 +1,7 @@
-/** What the lines of `life.ts` do to a cluster. `false`: there was nothing that they could change. */
+/**
+ * Executes the operator actions that `life.ts` defines, such as reloading the configuration, changing keys or mounting
+ * a volume.
+ */
 import { unreachable } from "../../kernel/assert.ts";
 import type { ServerSettings } from "../../kernel/config.ts";
 import type { Event } from "../../kernel/event.ts";
@@ -25,8 +28,9 @@ import { MILLISECOND, SECOND } from "../world/timeline.ts";
 
 const MIB = 2 ** 20;
 const DISK_BYTES = 100 * 1024 * MIB;
-const LOOK = 5 * SECOND; // so often a server is told how much is free
+const LOOK = 5 * SECOND; // interval between free space reports to a server
 
+/** Executes one operator action on a server. Returns false if it had no effect. */
 export function operate(cluster: Cluster, cast: Cast, host: Host, verb: LifeVerb): boolean {
   const spec = cluster.nodes.get(host.name);
   if (spec === undefined || cast.told === undefined) return false;
@@ -61,7 +65,7 @@ export function operate(cluster: Cluster, cast: Cast, host: Host, verb: LifeVerb
     case "space": {
       cluster.tally.hit("space", host);
       const root = verb.place === "images" ? (spec.directories[0]?.root ?? IMAGES) : null;
-      // Another file system is mounted there, with the same in it.
+      // A new identity tells the server that a different file system, with the same contents, is mounted there.
       const identity = `with ${verb.free} MiB`;
       const space = { root, totalBytes: DISK_BYTES, freeBytes: verb.free * MIB, identity };
       cluster.nodes.set(host.name, {
@@ -89,7 +93,8 @@ export function operate(cluster: Cluster, cast: Cast, host: Host, verb: LifeVerb
       return true;
     case "speak":
       host.station.speaksFrom = verb.address === 0 ? host.station.address : otherAddress(host, verb.address);
-      cluster.world.network.addAddress(host.station, host.station.speaksFrom); // it is reached there, too
+      // The server also receives at its new source address.
+      cluster.world.network.addAddress(host.station, host.station.speaksFrom);
       cluster.tally.hit("speak", host);
       return true;
     default:
@@ -97,7 +102,10 @@ export function operate(cluster: Cluster, cast: Cast, host: Host, verb: LifeVerb
   }
 }
 
-/** A directory has no `download-keys`: where these are enforced, no user may read it. */
+/**
+ * Applies the `versions` and `readers` options. Simulated directories have no `download-keys`, so enforcing them locks
+ * out all users.
+ */
 function changed(settings: ServerSettings, versions?: number, hasReaders?: boolean): ServerSettings {
   const { everywhere, enforceDownloadKeys: before } = settings;
   const enforceDownloadKeys = hasReaders === undefined ? before : hasReaders ? [] : [KEY];
@@ -109,7 +117,10 @@ function moved({ key, root }: NodeSpec["directories"][number]): NodeSpec["direct
   return { key, root: otherNameOf(root) };
 }
 
-/** Null: the cluster has none that this server could have. */
+/**
+ * Returns the settings that enable or disable hooks on a server, or null if the cluster has no hooks or the server
+ * emulates 0.6.12.
+ */
 function commandsOf(
   { script }: Cluster,
   { name, isOld }: NodeSpec,
@@ -120,19 +131,19 @@ function commandsOf(
   return { hooks, settings: settingsOf(script.cluster, name, hooks) };
 }
 
-/** One that no peer file names. */
+/** Returns an alternative address for a host, which no peer file lists. */
 function otherAddress({ station: { address } }: Host, nth: number): Address {
   return address.replace(/^10\.0\./, `10.${200 + nth}.`) as Address;
 }
 
-/** The files of all servers change, and those that a later one begins with. */
+/** Changes a signing key on all servers, including those that join later. */
 export function changeKeys(cluster: Cluster, cast: Cast, verb: Extract<LifeVerb, { kind: "keys" }>): boolean {
   cluster.commonKeys.set(verb.key, ruleOf(cluster, verb));
   const hosts = [...cluster.nodes.keys()].flatMap((name) => cluster.world.host(name) ?? []);
   return hosts.map((host) => operate(cluster, cast, host, { ...verb, host: host.name })).includes(true);
 }
 
-/** From the healing on there is room everywhere. */
+/** Restores a server's free disk space when the faults end. */
 export function freeSpace(cluster: Cluster, host: Host): void {
   const spec = cluster.nodes.get(host.name);
   if (spec === undefined || spec.space.length === 0) return;
@@ -141,17 +152,20 @@ export function freeSpace(cluster: Cluster, host: Host): void {
   host.feed({ kind: "space", places: space });
 }
 
-/** Repeats for the whole run, as in the server program: a download that waits for freed space needs a later measurement. */
+/**
+ * Reports free space periodically for the whole run, as the daemon does, because a download that waits for space needs
+ * a later measurement.
+ */
 function tellSpace(cluster: Cluster, host: Host): void {
   const places = cluster.nodes.get(host.name)?.space ?? [];
   if (places.length === 0) return;
-  if (!cluster.healed) cluster.oracle.disturbed(host.name); // an upload may be refused for it
+  if (!cluster.healed) cluster.oracle.disturbed(host.name); // low disk space is a valid reason to reject an upload
   const frozen = host.isFrozen() ? ({ isFrozen: true } as const) : {};
   host.feed({ kind: "space", places: places.map((place) => ({ ...place, ...frozen })) });
   cluster.world.timeline.after(LOOK, () => tellSpace(cluster, host));
 }
 
-/** Its files say something else from now on: a process that runs is told, and the next one begins with it. */
+/** Applies a new configuration to a server: a running process is notified, and later processes start with it. */
 function change(cluster: Cluster, cast: Cast, host: Host, spec: NodeSpec): boolean {
   const before = cluster.nodes.get(host.name);
   cluster.tally.hit(before?.keys === spec.keys ? "reload" : "keys", host);
@@ -175,7 +189,7 @@ function ruleOf(
   return { ...rule, until: WALL_ZERO_MS + Math.floor(end / MILLISECOND), uploads: term !== "retired" };
 }
 
-/** Where nothing is yet, and no image is about to get its name. */
+/** Creates a foreign directory at an image path, unless the path is occupied or a commit is running. */
 function put(cluster: Cluster, host: Host, path: string): boolean {
   const site = cluster.sites.get(host.name);
   const inside = byteStringOfText(path.slice(KEY.length + 2));

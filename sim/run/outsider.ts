@@ -1,7 +1,8 @@
 /**
- * Another computer on the way to a server. It records datagrams, and sends them to that server again: as they were, back from
- * where they went to, cut off, what is inside of them in plain, or those between others, also
- * with the address of another sender.
+ * Simulates an on-path attacker that records datagrams and replays them to one server.
+ *
+ * A replayed datagram is unchanged, reflected back to its sender, truncated, stripped of its encryption, or taken from
+ * traffic between other servers, possibly with a forged source address.
  */
 import { below, type Prng } from "../../kernel/prng.ts";
 import type { Letter, Station } from "../network/network.ts";
@@ -13,14 +14,14 @@ import type { World } from "../world/world.ts";
 const EACH = 50 * MILLISECOND;
 const KEPT_MAX = 200;
 
-/** @param isOver  the faults have ended */
+/** @param isOver  returns true once the faults have ended */
 export function deceive(
   { network, timeline, draws }: World,
   { name, station }: Host,
   lasting: number,
   isOver: () => boolean,
 ): void {
-  /** To and from that server, and what others have sent to each other. */
+  /** Captured datagrams: those to and from the target server, and those between other hosts. */
   const letters: Letter[] = [];
   const others: Letter[] = [];
   const until = timeline.now() + lasting;

@@ -1,4 +1,7 @@
-/** What a file of `--cast` exports, checked and completed. `docs/dev/own-protocol.md` is its manual. */
+/**
+ * Loads a custom protocol: validates the exports of a `--cast` file and fills in defaults. `docs/dev/own-protocol.md`
+ * documents this API.
+ */
 import type { Machine } from "../../adapters/port.ts";
 import type { Effect } from "../../kernel/effect.ts";
 import type { TraceFields } from "../../kernel/log-events.ts";
@@ -12,7 +15,7 @@ import { ALWAYS_DUE, called, Mistake, type OwnPromises, placed, refuse, shown } 
 import type { Cast, NodeSpec } from "./participants.ts";
 import { runScript } from "./run.ts";
 
-/** What `node` returns. It may have further members, for `check` and `atEnd`. */
+/** The object that a custom protocol's `node` returns. It may have extra fields for `check` and `atEnd` to inspect. */
 export type OwnProcess = Pick<Process, "machine"> & Partial<Process>;
 export type OwnCast<Server extends OwnProcess> = Partial<Omit<Cast, "node" | "own">> & {
   node(spec: NodeSpec, start: Start): Server;
@@ -22,22 +25,26 @@ export type Played = { readonly cast: Cast; readonly suited: (script: Script) =>
 type Exports = Readonly<Record<string, unknown>>;
 
 const FUNCTIONS = ["suited", "check", "atEnd"] as const;
-const WAKES_MAX = 1_000; // one after the other, each of them due at once
+const WAKES_MAX = 1_000; // number of consecutive, immediately due timers that counts as a busy loop
 
-/** An effect that writes to the log: stories tell it, and summaries count it. */
+/** Returns an effect that logs a trace event, which causal traces print and summaries count. */
 export function mark(name: string, fields: TraceFields = {}): Effect {
   return { kind: "trace", mark: name, fields } as Effect;
 }
 
-/** What an error of a run says of the file of `--cast`; null if it is not about that. */
+/** Returns a message if the error was caused by a misuse of the `--cast` API, or null for any other error. */
 export function mistakeIn(error: unknown, cast: Cast | null): string | null {
   if (error instanceof Mistake) return error.message;
-  // The driver has met an effect that it does not know.
+  // The driver throws this error when it gets an effect of an unknown kind.
   const [, effect] = /outside its union: (.*)/.exec(cast?.own === undefined ? "" : String(error)) ?? [];
   return effect === undefined ? null : `${effect} is not an effect in kernel/effect.ts`;
 }
 
-/** @throws Mistake */
+/**
+ * Builds the protocol under test from the exports of a `--cast` file.
+ *
+ * @throws Mistake
+ */
 export function playedOf(file: Exports): Played {
   const given = file["cast"] as OwnCast<OwnProcess> | null | undefined;
   if (typeof given?.node !== "function") throw new Mistake("`cast` has no function `node`");
@@ -71,7 +78,7 @@ export function playedOf(file: Exports): Played {
   return {
     cast: { ...plain, own: { ...promises, hasUploads, returnedFor: (machine) => returned.get(machine) } },
     suited(script) {
-      // Only a server that has started shows whether it has a disk.
+      // Start a server once, because only the result of `node` shows whether the protocol uses a disk.
       if (hasDisk === null) runScript({ seed: 0, cluster: DEFAULT_CLUSTER, lines: [] }, plain);
       const has = { uploads: hasUploads, disk: hasDisk === true, end: promises.atEnd !== undefined };
       if (speaks) return suit(script);
@@ -83,7 +90,10 @@ export function playedOf(file: Exports): Played {
   };
 }
 
-/** A promise under a wrong name would never be judged. */
+/**
+ * Returns the optional exported functions. Rejects misspelt or misplaced names, because such an invariant would never
+ * be checked.
+ */
 function functionsOf(
   file: Exports,
   cast: object,

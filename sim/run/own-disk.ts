@@ -1,4 +1,7 @@
-/** The disk programs of another protocol: a wrong call is a mistake of its file, and never reaches the disk. */
+/**
+ * Validates the storage routines of a custom protocol. An invalid file-system call is reported as an API error, and
+ * never reaches the simulated disk.
+ */
 import { type FsCall, FsFailure, type StorageProgram } from "../../kernel/storage/call.ts";
 import type { DiskRequest, DiskResult } from "../../kernel/storage/request.ts";
 import { driven } from "../../kernel/storage/run.ts";

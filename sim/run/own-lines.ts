@@ -1,4 +1,7 @@
-/** A planned script without what only ciruela has, and without what another protocol does not have. */
+/**
+ * Adapts a generated script to a custom protocol, by removing the actions that are specific to Ciruela or that the
+ * protocol does not support.
+ */
 import {
   type Deed,
   deedOf,
@@ -13,7 +16,7 @@ import type { Cast } from "./participants.ts";
 export type Has = {
   readonly uploads: boolean;
   readonly disk: boolean;
-  /** A promise about the end, at which all servers are well. */
+  /** True if the protocol exports `atEnd`, which requires all servers to recover when the faults end. */
   readonly end: boolean;
 };
 
@@ -43,7 +46,7 @@ const OF_DISKS: Kinds = ["fail", "slow", "hang", "freeze", "lose", "save"];
 const OF_UPLOADS: Kinds = ["upload", "config", "rot", "edit", "remove"];
 const OF_OPERATORS: Kinds = ["reload", "keys", "put", "space"];
 const CLIENT = /\bc\d/;
-/** Other protocols have one directory. */
+/** Matches uploads to additional directories. A custom protocol has only one directory. */
 const BESIDE = / \/beside-/;
 const PHASES_OF_ALL: readonly WhenPhase[] = ["down", "running"];
 
@@ -57,7 +60,7 @@ export function withOwnLines({ seed, cluster, lines }: Script, cast: Cast, has: 
   ];
   const isKept = ({ verb }: Line): boolean =>
     kinds.includes(deedOf(verb).kind) && !(has.uploads ? BESIDE : CLIENT).test(printVerb(verb));
-  // Without uploads no server comes to a phase of ciruela: the fault comes by the clock.
+  // Without uploads, a server never enters Ciruela's phases, so schedule the fault at a fixed time instead.
   const inTime = ({ at, verb }: Line): Line =>
     verb.kind !== "when" || has.uploads || PHASES_OF_ALL.includes(verb.phase)
       ? { at, verb }
@@ -84,7 +87,7 @@ export function withOwnLines({ seed, cluster, lines }: Script, cast: Cast, has: 
   };
 }
 
-/** A crash that replaces a disk is a power cut. */
+/** Turns a crash that replaces the disk into a plain power cut. */
 function withoutDisk<V extends Verb>(verb: V): V | Deed {
   return verb.kind === "crash" && verb.disk !== "kept"
     ? { kind: "crash", host: verb.host, disk: "weak" }

@@ -1,4 +1,7 @@
-/** The promises of another protocol: `check` after each step of a server, and `atEnd` a minute after the last fault. */
+/**
+ * Runs the invariants of a custom protocol: `check` after each step of a server, and `atEnd` one minute after the last
+ * fault.
+ */
 import type { Machine } from "../../adapters/port.ts";
 import type { Now } from "../../kernel/ids.ts";
 import { FsFailure } from "../../kernel/storage/call.ts";
@@ -8,14 +11,17 @@ import { WALL_ZERO_MS } from "../world/clock.ts";
 import { MILLISECOND, SECOND } from "../world/timeline.ts";
 import type { World } from "../world/world.ts";
 
-/** By name, what `node` has returned; null while a server is down. It is the same object all through a run. */
+/**
+ * The objects that `node` returned, by server name, with null for a server that is down. The same record is used
+ * throughout a run.
+ */
 export type Servers<Server> = Readonly<Record<string, Server | null>>;
 
 /**
- * Returns a sentence when the promise is broken.
+ * An invariant of a custom protocol. Returns a message if it is violated.
  *
- * @param now      the true time, as a correct wall clock shows it
- * @param clockOf  what the clocks of a server show just now
+ * @param now  the true time, as a correct wall clock would show it
+ * @param clockOf  returns the current clock readings of a server
  */
 export type Check<Server> = (
   servers: Servers<Server>,
@@ -30,17 +36,17 @@ export type OwnPromises = {
   returnedFor(machine: Machine): unknown;
 };
 
-/** The file of a protocol is wrong, and not the protocol: there is no script to reduce. */
+/** Reports that a `--cast` file misuses the API. This is not a protocol failure, so there is no script to shrink. */
 export class Mistake extends Error {}
 
 export type OwnJudge = { stepped(): void; ends(): void };
 
-/** The mark of a server whose alarm is due again and again. */
+/** The trace event logged when a server's timer is repeatedly due immediately. */
 export const ALWAYS_DUE = "always_due";
 
 const SETTLING = 60 * SECOND;
 const SHOWN_MAX = 200;
-/** Errors of JavaScript itself: code does not throw them to say that a promise is broken. */
+/** Built-in JavaScript errors, which indicate a bug in the invariant's code instead of a violation. */
 const SLIPS = [TypeError, ReferenceError, RangeError, SyntaxError];
 
 export function createOwnJudge(
@@ -95,7 +101,7 @@ export function refuse(what: string): never {
   throw new Mistake(what);
 }
 
-/** Runs code of the user in which an exception is a mistake of the file. */
+/** Runs user code, and reports any exception as an API error. */
 export function called<T>(name: string, run: () => T): T {
   try {
     return run();
@@ -104,7 +110,7 @@ export function called<T>(name: string, run: () => T): T {
   }
 }
 
-/** Runs code of the user in which an exception fails the run, and adds its place. */
+/** Runs user code in which an exception fails the run, and appends the source location to the error message. */
 export function placed<T>(run: () => T): T {
   try {
     return run();
@@ -114,7 +120,10 @@ export function placed<T>(run: () => T): T {
   }
 }
 
-/** The innermost file and line of an error outside of the simulator and the kernel; nothing without a source map. */
+/**
+ * Returns the innermost source location of an error outside the simulator and kernel, or an empty string if there is no
+ * source map.
+ */
 function placeOf(error: Error): string {
   const [root] = /^.*\/(?=sim\/run\/own-promises\.ts)/.exec(placesOf(new Error())[0] ?? "") ?? [];
   if (root === undefined) return "";
@@ -130,10 +139,10 @@ function placesOf({ stack = "" }: Error): readonly string[] {
   return Array.from(frames, ([, place = ""]) => place);
 }
 
-/** A value of the user's code, for a message. */
+/** Formats a value from user code for an error message. */
 export function shown(value: unknown): string {
   if (value instanceof Promise) {
-    value.catch(() => {}); // its end would end the process
+    value.catch(() => {}); // an unhandled rejection would terminate the process
     return "a Promise, but it must not be async";
   }
   if (value instanceof Error) return `${value.name}: ${value.message}${placeOf(value)}`;

@@ -1,4 +1,8 @@
-/** The servers and clients of a run, and the machines that are judged. */
+/**
+ * The interface between the runner and the protocol under test, and the specifications of its servers and clients.
+ *
+ * The field names are part of the `--cast` API, and are frozen.
+ */
 import type { PublicKey } from "../../kernel/signature/public-key.ts";
 import type { ServerSettings } from "../../kernel/config.ts";
 import type { TraceFields } from "../../kernel/log-events.ts";
@@ -21,53 +25,53 @@ import type { HookRules } from "../script/hook-rules.ts";
 import type { SigningKey } from "../script/life.ts";
 import type { ReadVerb, UploadVerb } from "../script/script.ts";
 
-/** A server as the script describes it. */
+/** The configuration of a server, as the script describes it. */
 export type NodeSpec = {
   readonly name: string;
   readonly address: Address;
-  /** 32 hex digits. */
+  /** Machine ID, as 32 hex digits. */
   readonly machine: string;
   readonly db: RootName;
   readonly directories: readonly { readonly key: string; readonly root: RootName }[];
-  /** Others, where nothing is uploaded. */
+  /** Additional configured directories, besides the main one. */
   readonly beside?: NodeSpec["directories"];
   readonly levels: number;
   readonly append: boolean;
-  /** False: its configuration has no such directory just now. */
+  /** False while the main directory is removed from the configuration. */
   readonly isServing: boolean;
   readonly clean: CleanRules | null;
-  /** The text of its file, as it is just now; null when it cannot be read. */
+  /** Current text of the keep list, or null if the file is unreadable. */
   readonly keepList: string | null;
-  /** The servers in its peer file. */
+  /** The servers in this server's peer file. */
   readonly peers: readonly { readonly name: string; readonly address: Address }[];
-  /** Keys that may write, or might before. */
+  /** The signing keys that may upload, or that could until they expired. */
   readonly keys: readonly KeyRule[];
-  /** Others take it for a server of 0.6.12. */
+  /** True if the server emulates version 0.6.12. */
   readonly isOld?: boolean;
-  /** The file system of its images does not tell apart names that differ in case. */
+  /** True if the file system that holds the images is case-insensitive. */
   readonly folds?: boolean;
-  /** Commands for each version. */
+  /** The hooks that run for each version. */
   readonly hooks?: HookRules | null;
-  /** What is told of its disks; empty: nothing. */
+  /** The free space that is reported to the server. If the list is empty, none is reported. */
   readonly space: readonly Space[];
-  /** What its program speaks beyond 0.6.12. */
+  /** The protocol features that the server supports beyond 0.6.12. */
   readonly features: Features;
   readonly settings?: ServerSettings;
   readonly security?: Security;
-  /** Bounds of its program that are not as they usually are. */
+  /** Overrides for the kernel's default limits. */
   readonly limits?: Knobs;
 };
 
 export type KeyRule = {
   readonly key: SigningKey;
   readonly publicKey: PublicKey;
-  /** It counts for what is signed up to then, in milliseconds since 1970; null: without an end. */
+  /** The key is valid for signatures up to this time (Unix milliseconds), or indefinitely if null. */
   readonly until: number | null;
-  /** Clients may use it until then. */
+  /** True if clients may still upload with the key until it expires. */
   readonly uploads: boolean;
 };
 
-/** A client with one upload; its tree is on its disk at `source`. */
+/** A client that performs one upload, from the tree at `source` on its disk. */
 export type ClientSpec = {
   readonly name: string;
   readonly address: Address;
@@ -77,44 +81,55 @@ export type ClientSpec = {
   readonly upload: UploadVerb;
   readonly servers: readonly Address[];
   readonly secret: Uint8Array;
-  /** The image that has to be there, 64 hex digits; null when any may. */
+  /**
+   * For a conditional replace, the ID (64 hex digits) of the image that must be current. Null for an unconditional
+   * upload.
+   */
   readonly oldImage: string | null;
-  /** Machines that try it first, step by step, and the image that was there, by its own number among the uploads. */
+  /**
+   * The canary plan: the machine IDs of each step, the previous image, and the upload ID of the pre-signed rollback
+   * (`retreat`).
+   */
   readonly canary?: {
     readonly steps: readonly (readonly string[])[];
     readonly before: string | null;
     readonly retreat: number;
   };
-  /** The image that it signs without having it. */
+  /** For a rollback, the image that the client signs without having its files. */
   readonly known: string | null;
-  /** When the version was signed that it takes back, in milliseconds since 1970. */
+  /** Signature timestamp (Unix milliseconds) of the version that this upload rolls back. */
   readonly takesBack?: number;
-  /** What it has of its image, whose other blocks are in that of `oldImage`; null: all. */
+  /**
+   * For a partial upload, the blocks that the client has. The others come from `oldImage`. Null if the client has the
+   * whole image.
+   */
   readonly part: Part | null;
-  /** What its program speaks beyond 0.6.12. */
-  /** Its command has another destination first, which no server serves: the upload comes in the second turn. */
+  /** True if the client first uploads to a path that no server accepts, so the real upload is in the second batch. */
   readonly isSecond?: boolean;
   readonly features: Features;
 };
 
-/** A client that reads an image, and has it on its disk at `target` if it wants all of it. */
+/** A client that reads an image. If it reads the whole tree, it stores the copy at `target` on its disk. */
 export type ReaderSpec = {
   readonly name: string;
   readonly read: ReadVerb;
   readonly to: readonly Address[];
   readonly db: RootName;
   readonly target: RootName;
-  /** Keys whose signatures it knows. */
+  /** The public keys whose signatures the client trusts. */
   readonly keys: readonly PublicKey[];
   readonly features: Features;
-  /** An index that it has from an earlier command. */
+  /** An index that the client has cached from an earlier command. */
   readonly last?: Uint8Array;
 };
 
-/** What a client that reads tells its user. */
+/** A result or progress notification from a reading client. */
 export type Told =
   | { readonly kind: "reading"; readonly reading: Reading }
-  /** Of a client that keeps a version open: it has it, wants a block, and gets it or the reason why not. */
+  /**
+   * Notifications from a client that keeps a version open: it has opened the version, requests a block, or gets the
+   * result.
+   */
   | { readonly kind: "opened"; readonly opened: NonNullable<ReturnType<typeof openedBy>> }
   | { readonly kind: "wanted"; readonly block: number }
   | {
@@ -124,29 +139,35 @@ export type Told =
     }
   | { readonly kind: "survey"; readonly machines: readonly Surveyed[] };
 
-/** The machines that are judged, and how to read what they say. */
+/** The protocol under test (the "cast"): creates its servers and clients, and interprets their output. */
 export type Cast = {
-  /** Its messages and marks are the kernel's, so that they are judged as well as what its servers show. */
+  /**
+   * True if the protocol uses the kernel's messages and trace events, so those are checked as well as the published
+   * trees.
+   */
   readonly speaks: boolean;
   node(spec: NodeSpec, start: Start): Process;
   client(spec: ClientSpec, start: Start): Process;
-  /** `tell`: told how it has ended. Without it, no line makes a client that reads. */
+  /** Creates a reading client, which passes its result to `tell`. If this is absent, `read` actions have no effect. */
   readonly reader?: (spec: ReaderSpec, start: Start, tell: (told: Told) => void) => Process;
-  /** What a process is told when its configuration or its keys are others. Without it, no line changes these. */
+  /**
+   * Returns the events that notify a server of a new configuration or new keys. If this is absent, such actions have no
+   * effect.
+   */
   told?(spec: NodeSpec): readonly Event[];
-  /** Of a file that `--cast` names. */
+  /** The invariants of a custom protocol that was loaded with `--cast`. */
   readonly own?: OwnPromises;
-  /** What a server's or a client's word says about an upload, if anything. */
+  /** Translates a trace event or report from a server or client into observations about uploads. */
   observe(host: NodeSpec | ClientSpec, seen: Seen, lookup: Lookup): readonly Observation[];
 };
 
-/** What a machine says: to its log, or to its user. */
+/** Output of a state machine: a trace event (`mark`) for its log, or a report to its user. */
 export type Seen =
   | { readonly kind: "mark"; readonly mark: string; readonly fields: TraceFields }
   | { readonly kind: "report"; readonly report: Report };
 
 export type Lookup = {
-  /** The uploads signed with this image at this path, at this time: milliseconds since 1970. */
+  /** Returns the uploads of this image to this path that were signed at `timestamp` (Unix milliseconds). */
   uploadsOf(path: string, image: string, timestamp: number): readonly number[];
   hostOfMachine(machine: string): string | null;
   hostOfAddress(address: string): string | null;

@@ -1,6 +1,8 @@
 /**
- * Servers whose peer file has names that lead to other addresses than before: one of IPv4 and one of IPv6, or none for a while.
- * Their names are resolved again and again, as the server program does it.
+ * Simulates DNS changes for the names in a peer file: a name may resolve to both an IPv4 and an IPv6 address, or
+ * temporarily to none.
+ *
+ * The affected servers resolve their peers' names periodically, as the daemon does.
  */
 import type { Address } from "../../kernel/ids.ts";
 import {
@@ -21,7 +23,7 @@ import { MILLISECOND, SECOND } from "../world/timeline.ts";
 const TICK = 2 * SECOND;
 const ANSWER = 10 * MILLISECOND;
 
-/** From now on one name leads there. False: the peer file does not have it. */
+/** Changes how one name resolves on a server. Returns false if the name is not in the server's peer file. */
 export function setLeads(cluster: Cluster, host: Host, name: string, leads: Leads): boolean {
   const spec = cluster.nodes.get(host.name);
   if (cluster.healed || spec?.peers.some((peer) => peer.name === name) !== true) return false;
@@ -54,7 +56,10 @@ function tick(cluster: Cluster, host: Host, { list, leads }: PeerNames): void {
   world.timeline.after(TICK, () => tick(cluster, host, { list, leads }));
 }
 
-/** Healing gives it the addresses of before. */
+/**
+ * Sends the resolved peers to the server. The original peer file is saved, so that it can be restored when the faults
+ * end.
+ */
 function tell(cluster: Cluster, host: Host, list: PeerList): void {
   const spec = cluster.nodes.get(host.name);
   const isOpen = [...list.rows.values()].some(({ asking }) => asking);

@@ -1,10 +1,11 @@
 /**
- * The machines that commands run. `--cast FILE` puts another protocol in the place of this module: what `own-cast.ts`
- * makes of the exports of that file.
+ * Selects the protocol that simulator commands run, which by default is Ciruela's kernel.
+ *
+ * With `--cast FILE`, the bundler replaces this module with one that loads that file through `own-cast.ts`.
  */
 import type { Script } from "../script/script.ts";
 
 export { castWith as castOf } from "./cast.ts";
 
-/** What of a planned script the protocol can be asked. The kernel can be asked everything. */
+/** Filters a generated script down to the actions that the protocol supports. The kernel supports all of them. */
 export const suited = (script: Script): Script => script;

@@ -1,14 +1,14 @@
-/** The end of a run with damaged images: it goes on until a turn of reading must have found them all. */
+/** Extends a run with damaged images until a scrub pass must have detected them all, then checks that it has. */
 import type { Limits } from "../../kernel/config.ts";
 import type { Cluster } from "./cluster.ts";
 import { type Site, Violation } from "../oracle/oracle.ts";
 import { MILLISECOND, SECOND } from "../world/timeline.ts";
 
-/** Of longer turns nothing is known: usually one begins each week. */
+/** Longest wait for a scrub pass. Slower schedules, such as the weekly default, are not checked. */
 const WAIT_MAX = 200 * SECOND;
 /**
- * Reading may be in the middle of a turn, and all of the next one follows. In each an image may be read twice, and every
- * other one that is read may be one that was found before.
+ * Safety factor for the scrub duration, as three factors of two: a pass may already be under way, an image may be read
+ * twice per pass, and every other read may recheck known damage.
  */
 const TURNS = 8;
 

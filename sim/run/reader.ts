@@ -1,4 +1,4 @@
-/** The kernel's reader and its survey of servers, each as a process of a simulated computer. */
+/** Wraps the kernel's image reader and its cluster survey as processes of a simulated host. */
 import type { Machine } from "../../adapters/port.ts";
 import type { Effect } from "../../kernel/effect.ts";
 import { printOffer } from "../../kernel/features/offer.ts";
@@ -19,11 +19,11 @@ import type { ReadVerb } from "../script/script.ts";
 import type { ReaderSpec, Told } from "./participants.ts";
 import { MILLISECOND } from "../world/timeline.ts";
 
-/** The copy of an image on the disk of its client. */
+/** Name of the directory in which a client stores its copy of an image. */
 export const COPY = "copy";
 const STAGE = "1";
 
-/** @param tell  told how it has ended, in the step in which it does */
+/** @param tell  called with the result, in the step in which the read ends */
 export function readerProcess(spec: ReaderSpec, { seed, now }: Start, tell: (told: Told) => void): Process {
   const { read, to, db, target, keys, features } = spec;
   if (read.wanted === "servers") return surveyProcess(spec, now, tell);
@@ -40,7 +40,7 @@ export function readerProcess(spec: ReaderSpec, { seed, now }: Start, tell: (tol
     ...(spec.last === undefined ? {} : { last: spec.last }),
   };
   const state = createReader(config, seed, now);
-  /** Its result is no effect: a mark says it. */
+  /** Adds trace events for the results of the read, so that they appear in traces. */
   const withMark = (effect: Effect): readonly Effect[] => {
     if (effect.kind === "block") {
       const { given } = effect;

@@ -1,7 +1,8 @@
 /**
- * The clients of a run that read. Each has a computer of its own. It has to end in time; and it has to end well where one of
- * the servers that it was given had an image all the while and met no fault. It leaves each server from which nothing has come
- * for as long as a request may take.
+ * Starts and checks the reading clients of a run, each on its own host.
+ *
+ * A read must end by its deadline. It must succeed if one of its servers had the image throughout and suffered no
+ * fault. The client must leave a server that has been silent for a full request timeout.
  */
 import { DEFAULT_LIMITS } from "../../kernel/config.ts";
 import type { PublicKey } from "../../kernel/signature/public-key.ts";
@@ -29,21 +30,21 @@ import { MILLISECOND, SECOND } from "../world/timeline.ts";
 import type { World } from "../world/world.ts";
 
 const TARGET = "/home/target" as RootName;
-/** After its time is over it removes what it has of the image. */
+/** Time allowed after the deadline for the client to delete its partial copy. */
 const END = 5 * SECOND;
-/** So long a reader waits for any answer, and for one of its only server. */
+/** How long a reader waits for a first response, or for any response if it has only one server. */
 const ANSWER = 30 * SECOND;
-/** Then each request has been answered or given up. */
+/** After this time, every request has either completed or timed out. */
 const PATIENCE = DEFAULT_LIMITS.requestMs * MILLISECOND + SECOND;
-/** So long a silent server may hold up a block before another one is asked. */
+/** How long a silent server may delay a block before the client requests it elsewhere. */
 const HELD = 3 * SECOND;
-/** Faults after which a server is as it was as soon as it can be reached again. All others may last. */
+/** Faults that leave no lasting effect once the server is reachable again. Any other fault may persist. */
 const PASSING =
   /^(crash_weak|crash_ordered|crash_kept|mass_crash|pause|restart|reset|halve|clock|peers|join|keep|upload)$/;
-/** What only takes time. */
+/** Network faults that only add delay. */
 const HARMLESS: readonly Mishap["kind"][] = ["retransmit", "tail"];
 
-/** The cluster that they read from. */
+/** The parts of the cluster state that reading clients need. */
 type Cluster = {
   readonly script: Script;
   readonly world: World;
@@ -59,22 +60,22 @@ type Client = {
   readonly spec: ReaderSpec;
   readonly host: Host;
   readonly since: number;
-  /** Of the servers that it was given, those that have an image and that nothing has happened to since it began. */
+  /** The client's servers that have had an image, and no fault, since the read began. */
   readonly steady: Set<string>;
-  /** Servers that only its one reachable server reaches, and that nothing has happened to since it began. */
+  /** Servers that the client can reach only through a relay, and that have had no fault since the read began. */
   readonly behindRelay: Set<string>;
-  /** The one that it is connected to, and when a message came from there last. */
+  /** The server that the client is connected to, and the time of the last message from it. */
   server: { readonly name: string; readonly conn: ConnId; heardAt: number } | null;
-  /** A server with which it stayed though nothing came. */
+  /** A silent server that the client stayed connected to for too long. */
   silent: string | null;
-  /** What each of its servers showed at the path when it began. */
+  /** The tree that each of the client's servers had at the path when the read began. */
   readonly trees: ReadonlyMap<string, Subtree | null>;
-  /** All servers were closed when it began. */
+  /** True if all servers were in closed mode when the read began. */
   readonly isShutOut: boolean;
-  /** Something has happened to its own computer. */
+  /** True if a fault has hit the client's own host. */
   isDisturbed: boolean;
   told: Told | null;
-  /** Of one that has a version open. */
+  /** The checker for block requests, if the client keeps a version open. */
   blocks: WantedBlocks | null;
 };
 
@@ -83,7 +84,7 @@ function treeOf({ sites, hostile }: Cluster, server: string, { path }: ReadVerb)
   return site === undefined ? null : treeAt(site, path);
 }
 
-/** Whether a volume is mounted on a file of the image, or on one of its parent directories. */
+/** Returns true if a volume is mounted on a file of the image, or on one of its parent directories. */
 function isCovered({ sites }: Cluster, server: string, { path }: ReadVerb, file: string): boolean {
   const site = sites.get(server);
   if (site === undefined) return false;
@@ -91,31 +92,31 @@ function isCovered({ sites }: Cluster, server: string, { path }: ReadVerb, file:
   return site.disk.mountPoints(site.root).some((point) => full.startsWith(`${point}/`));
 }
 
-/** Then it has ended. */
+/** Returns the maximum duration of a read, including cleanup. */
 function timeOf({ deadline, lasts = 0 }: ReadVerb): number {
   return deadline + lasts + END;
 }
 
 export type Readers = {
   names(): readonly string[];
-  /** False where the cast has no reader. */
+  /** Starts a reading client. Returns false if the protocol under test has no reader. */
   start(cluster: Cluster, cast: Cast, verb: ReadVerb): boolean;
-  /** A fault has hit a server or a client. */
+  /** Records that a fault has hit a server or a client. */
   disturbed(kind: string, host: Host | null): void;
   mishap(mishap: Mishap): void;
   stepped(cluster: Cluster, host: Host, event: Event): void;
-  /** Some server is reached otherwise than before, or its paths show something else. */
+  /** Re-evaluates the running reads after a server's reachability or contents have changed. */
   changed(cluster: Cluster): void;
-  /** The process of a client has ended by itself. */
+  /** Checks the result of a client whose process has exited normally. */
   stopped(cluster: Cluster, host: Host): void;
-  /** When the last one that still runs has to have ended, in virtual microseconds; 0: none runs. */
+  /** Returns the time (virtual microseconds) by which all running reads must have ended, or 0 if none is running. */
   endsAt(): number;
 };
 
 export function createReaders(): Readers {
   const clients = new Map<string, Client>();
   const running = new Set<Client>();
-  /** Servers that a lasting fault has hit. */
+  /** Servers that have suffered a lasting fault. */
   const harmed = new Set<string>();
   let isDamaged = false;
 
@@ -132,7 +133,7 @@ export function createReaders(): Readers {
     );
   }
 
-  /** The server does not know the only key of the client's user. */
+  /** Returns true if the server is in closed mode and does not trust the client's only key. */
   function isClosedTo({ nodes, sites }: Cluster, { spec }: Client, name: string): boolean {
     const { key } = spec.read;
     const isClosed = nodes.get(name)?.security?.mode === "closed";
@@ -152,7 +153,7 @@ export function createReaders(): Readers {
       if (harmed.has(name) || !stillBehind.includes(name)) client.behindRelay.delete(name);
   }
 
-  /** Whatever the servers are about just now. */
+  /** Checks the status endpoints of the given servers, whatever they are currently doing. */
   function readPages({ world, hostile, oracle }: Cluster, from: readonly string[]): void {
     if (hostile.size > 0) return;
     for (const name of new Set(from)) {
@@ -206,7 +207,7 @@ export function createReaders(): Readers {
       throw new Violation("reading_failed", `${name} gave up on a slow server too early`);
     const [server] = steady;
     if (reading.ok || server === undefined || OF_THE_IMAGE.includes(reading.code)) return;
-    // Servers that answer slowly, or not at all, may take all its time.
+    // Slow or unresponsive servers may legitimately use up the whole deadline.
     const isShort = verb.deadline < PATIENCE * verb.from.length - END;
     if (reading.code === "deadline" && (isShort || verb.from.some((each) => harmed.has(each)))) return;
     const why = `${reading.code}${reading.detail === "" ? "" : `, ${reading.detail}`}`;
@@ -216,7 +217,7 @@ export function createReaders(): Readers {
     );
   }
 
-  /** What a client tells while it runs is judged at once. */
+  /** Handles a notification from a running client, and checks it immediately where possible. */
   function hear(cluster: Cluster, client: Client, told: Told): void {
     const { spec, since, blocks, isDisturbed } = client;
     const { name, read: verb } = spec;
@@ -377,7 +378,10 @@ export function createReaders(): Readers {
   };
 }
 
-/** Where indexes travel as differences, a client has one of those that are on a server's disk: of any version, and maybe damaged. */
+/**
+ * If index deltas are enabled, picks a cached index for the client from a server's disk. It may be of any version, and
+ * may be damaged.
+ */
 function lastIndexIn(
   { script, sites }: Cluster,
   server: string | undefined,

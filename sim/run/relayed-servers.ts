@@ -1,4 +1,7 @@
-/** Finds the servers that a survey must reach through a relay: the client reaches one server only, and that one reaches them. */
+/**
+ * Finds the servers that a survey must reach through a relay, when the client can reach only one server and that server
+ * can reach them.
+ */
 import { isPage, pageOf } from "../../kernel/page.ts";
 import type { Station } from "../network/network.ts";
 import { deedOf, type ReadVerb, type Script } from "../script/script.ts";
@@ -7,9 +10,9 @@ import { SECOND } from "../world/timeline.ts";
 import type { World } from "../world/world.ts";
 import type { NodeSpec } from "./participants.ts";
 
-/** One direct timeout, then a few relayed round trips. */
+/** Minimum deadline for a relayed survey: one direct timeout, then a few relayed round trips. */
 const SURVEY_TIME = 10 * SECOND;
-/** These verbs slow links down beyond the relay's timeout, or change which addresses and keys the servers use. */
+/** These verbs slow links beyond the relay's timeout, or change the addresses and keys that servers use. */
 const UNPREDICTABLE: readonly string[] = [
   "link",
   "rate",
@@ -30,7 +33,10 @@ type Cluster = {
   readonly hostile: ReadonlySet<string>;
 };
 
-/** The result holds for this moment; the caller intersects the results over the time of the survey. */
+/**
+ * Returns the servers that are currently reachable only by relay. The caller intersects the results over the duration
+ * of the survey.
+ */
 export function serversBehindRelay(cluster: Cluster, client: Station, verb: ReadVerb): readonly string[] {
   const { script, world, nodes, sites, hostile } = cluster;
   if (verb.wanted !== "servers" || verb.key !== undefined || verb.deadline < SURVEY_TIME || hostile.size > 0)

@@ -1,4 +1,4 @@
-/** What a run may be given besides its script. */
+/** Options for running a script: observer callbacks, and switches for determinism checks and benchmarks. */
 import type { TraceFields } from "../../kernel/log-events.ts";
 import type { Crypto } from "../digest/crypto.ts";
 import type { Mishap } from "../network/network.ts";
@@ -7,15 +7,15 @@ import type { World } from "../world/world.ts";
 
 export type RunOptions = {
   readonly crypto?: Crypto;
-  /** Told of the world before anything happens in it, to look on. */
+  /** Called with the simulated world before the run starts, so that observers can attach to it. */
   readonly built?: (world: World) => void;
-  /** Told of each mark, after the oracle. */
+  /** Called for each trace event, after the oracle has checked it. */
   readonly marked?: (host: string, mark: string, fields: TraceFields) => void;
   readonly reader?: TraceReader;
-  /** Told of what did not arrive as it was sent, with the number of the event that sent it. */
+  /** Called for each message that a network fault affects. `cause` is the ID of the event that sent it. */
   readonly mishap?: (mishap: Mishap, cause: number) => void;
-  /** Servers are made, and peer files listed, in another order, which must change nothing: a number above 0. */
+  /** A positive seed that shuffles the order of servers and peer files. The shuffle must not change the run. */
   readonly shuffle?: number;
-  /** For measurements: what happens is counted and not hashed, which saves time; there is no digest. */
+  /** True to count events without hashing them, which speeds up benchmarks but produces no digest. */
   readonly counted?: boolean;
 };

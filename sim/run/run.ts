@@ -1,6 +1,9 @@
 /**
- * Runs a script: builds the cluster from whatever machines it is given, does each line at its time, heals everything
- * after the last one, and lets the oracle judge all along and at the end.
+ * Runs a script against a protocol, and returns the outcome.
+ *
+ *   build the cluster -> perform each action at its time -> end all faults -> wait for convergence -> final checks
+ *
+ * The checkers observe every step, and the first violation ends the run.
  */
 import { DEFAULT_LIMITS } from "../../kernel/config.ts";
 import { keyed, shuffle } from "../../kernel/prng.ts";
@@ -36,25 +39,25 @@ import type { World } from "../world/world.ts";
 export type Outcome = {
   readonly digest: string;
   readonly steps: number;
-  /** Virtual microseconds at the end. */
+  /** Simulated time at the end of the run, in microseconds. */
   readonly time: number;
   readonly failure: Failure | null;
-  /** Microseconds from the healing until all held the winner; null when they never did. */
+  /** Microseconds from the end of the faults until convergence, or null if the servers never converged. */
   readonly convergedAfter: number | null;
   readonly excused: readonly Excuse[];
-  /** Servers at the end. */
+  /** Number of servers at the end of the run. */
   readonly servers: number;
-  /** How often each kind of fault hit, and in which phase of which server. */
+  /** Number of injected faults by kind, and (in `cells`) by kind and server phase. */
   readonly faults: Counts;
   readonly cells: Counts;
-  /** Enough was said before the first fault hit: without traffic there is nothing that a fault could meet. */
+  /** True if there was enough traffic before the first fault. A run without traffic tests nothing. */
   readonly isValid: boolean;
-  /** How often what has to be seen now and then was seen. */
+  /** Number of occurrences of each rare event that a search should cover. */
   readonly sights: Counts;
-  /** Lines that met nothing they could change; of a run that failed, none are known. */
+  /** Script lines that had no effect. The list is empty if the run failed. */
   readonly idle: readonly string[];
   readonly traffic: Traffic;
-  /** Of each upload that all servers reported, over lines with a bound. */
+  /** Transfer efficiency of each upload that all servers confirmed over bandwidth-limited links. */
   readonly efficiencies: readonly number[];
   readonly world: World;
 };
@@ -62,23 +65,23 @@ export type Outcome = {
 export type Failure = {
   readonly code: ViolationCode;
   readonly detail: string;
-  /** The host that broke it, as far as one did. */
+  /** The host that violated the invariant, if it can be identified. */
   readonly host: string | null;
   readonly step: number;
   readonly time: number;
 };
 
-const CALM_MIN = 2; // datagrams a server, before the first fault
-const WHEN_WAIT = 5 * SECOND; // after the last line, for phases that lines wait for
-const CLEAN_WAIT = 16 * SECOND; // two looks at what is old, or a turn of the indexes
-const OLD_WAIT_MAX = 400 * SECOND; // for the clocks of servers and of signatures may be five minutes apart
-const CLEANED = 60 * SECOND; // two looks, and a try again
+const CALM_MIN = 2; // minimum datagrams per server before the first fault
+const WHEN_WAIT = 5 * SECOND; // how long pending `when` lines may extend the faults after the last line
+const CLEAN_WAIT = 16 * SECOND; // the same with auto-clean: two retention passes, or one index collection
+const OLD_WAIT_MAX = 400 * SECOND; // server clocks and signature timestamps may differ by five minutes
+const CLEANED = 60 * SECOND; // two retention passes and one retry
 const POLL = 50 * MILLISECOND;
-const POLLED_MAX = 50; // servers: more are looked at as much more seldom
-const AFTERMATH = 3 * SECOND; // what was reached has to stay
-const REPAIRED = 30 * SECOND; // an image or two in each round are read after such a start
-const TOLD = 12 * SECOND; // a problem that is over may come back before that
-const REST = 5 * SECOND; // and then nothing happens
+const POLLED_MAX = 50; // larger clusters are polled proportionally less often
+const AFTERMATH = 3 * SECOND; // convergence must persist for this long
+const REPAIRED = 30 * SECOND; // after an unclean start, a server verifies only one or two images per round
+const TOLD = 12 * SECOND; // grace period for logging a problem as resolved, because it may recur
+const REST = 5 * SECOND; // duration of the quiescence check
 
 export function runScript(script: Script, cast: Cast, options: RunOptions = {}): Outcome {
   return withoutChance(() => runInJail(script, cast, options));
@@ -103,11 +106,11 @@ function runInJail(script: Script, cast: Cast, options: RunOptions): Outcome {
       const spec = clientOf(id);
       if (spec === undefined || world.host(spec.name)?.state() === "down") return true;
       if (cluster.misheard.has(spec.name)) return true;
-      // The client of a rollback has no files, and those of the servers may be damaged.
+      // A rollback's client has no files, and the copies on the servers may be damaged.
       if (spec.known !== null && cluster.spoilt) return true;
-      // It may have missed the end of its upload, in a message that was damaged.
+      // The client may have missed the end of its upload, because that message was corrupted.
       if (cluster.damaged.has(spec.name) && cluster.deserted.has(spec.name)) return true;
-      // A client that was sent only to lying servers, or that the others refused, learns of no other server.
+      // A client cannot discover other servers if each of its entry points is Byzantine or has rejected it.
       const isOpen = (name: string): boolean => cluster.hostile.size === 0 || !hasRefused(name, id);
       // A closed server drops the connections of a client whose key has expired, or whose directory was removed.
       const admits = (name: string): boolean => {
@@ -126,7 +129,7 @@ function runInJail(script: Script, cast: Cast, options: RunOptions): Outcome {
       abandoned,
       time: world.timeline.now(),
       textOnly: [...nodes.values()].some(({ isOld }) => isOld === true),
-      // No server of the core may have what only others have shown.
+      // A version may be unobtainable for the core servers if only other servers have held it.
       alone: cluster.hostile.size > 0 || script.cluster.core !== undefined || isOperated || isMixed,
     });
   }
@@ -136,7 +139,7 @@ function runInJail(script: Script, cast: Cast, options: RunOptions): Outcome {
     const order =
       options.shuffle === undefined ? names : shuffle(keyed("order", String(options.shuffle)), names);
     for (const name of order) addNode(cluster, cast, name, order);
-    // What is done to all of them later is done in one order.
+    // Restore the name order, so that later actions on all servers are independent of the shuffle.
     sortByName(nodes, names);
     sortByName(cluster.sites, names);
     for (const name of names) world.host(name)?.start();
@@ -174,15 +177,15 @@ function runInJail(script: Script, cast: Cast, options: RunOptions): Outcome {
       const { missing, excused, isOffered } = judge();
       isExcused = excused.length > 0;
       wellSince = missing === null ? (wellSince ?? now) : null;
-      // An image without a holder has given way: the next one was accepted just now, and spreads from here on.
-      // So has one that other servers have refused, which kept the winner away.
+      // Extend the deadline when a blocking download has just been aborted, because the next version only starts to
+      // spread now. Such a download either had no source, or was rejected by the other servers' check hooks.
       const isRefused = script.cluster.hooks !== undefined && oracle.isFetchingRefused(coreSites(cluster));
       const hasGone = (wasOffered && !isOffered) || (wasRefused && !isRefused);
       if (hasGone) bound = Math.max(bound, now + rounds + transfer);
       wasOffered = isOffered;
       wasRefused = isRefused;
-      // An image without a holder is offered like any other. Others are not kept beside it until it is given up, or wait for the room
-      // of its index until it has been idle for a while.
+      // An unobtainable image is advertised like any other. Until it is aborted, it displaces other images under
+      // auto-clean. Until it has been idle for a while, its index also occupies memory that other downloads need.
       const isKept = isOffered && script.cluster.clean !== undefined;
       const isInTheWay = isOffered && script.cluster.limits?.downloadIndexBytesMax !== undefined;
       const end = bound + (isKept || isRefused ? ABANDON : isInTheWay ? 2 * requestMs * MILLISECOND : 0);
@@ -206,16 +209,18 @@ function runInJail(script: Script, cast: Cast, options: RunOptions): Outcome {
       cluster.hostile.size === 0 &&
       !allowed.isNeverQuiet()
     ) {
-      // No more copies of old packets arrive; and a server that was cut off has read all its images, and repaired them.
+      // Wait until delayed duplicates have arrived, and until servers that crashed have verified and repaired their
+      // images.
       const quietAt = healAt + Math.max(allowed.latest(), cluster.spoilt ? REPAIRED : 0);
-      // A version whose check has not ended in time is tried again; all others may hold it until then.
+      // A version whose check hook timed out is retried later, and the other servers may hold it back until then.
       const checkedAt = unchecked() === 0 ? 0 : world.timeline.now() + unchecked() + HOOKED + rounds;
       world.runUntil(Math.max(world.timeline.now(), quietAt, checkedAt));
       if (oracle.isFetchingRefused(sites)) world.runUntil(world.timeline.now() + ABANDON);
       const before = pathsAwaited();
       oracle.restBegins(sites, world.timeline.now());
       world.runUntil(world.timeline.now() + REST);
-      // What a disk is about to replace has another name for a moment: the clock is written down once a minute.
+      // Wait for running disk requests, because they create temporary files. The last-run time, for example, is written
+      // once a minute.
       const until = world.timeline.now() + REST;
       while (world.timeline.now() < until && isWriting(sites)) world.runUntil(world.timeline.now() + POLL);
       const awaited = new Set([...before, ...pathsAwaited()]).size;
@@ -235,19 +240,19 @@ function runInJail(script: Script, cast: Cast, options: RunOptions): Outcome {
     if (unended !== null) throw new Violation("hook_forgotten", unended);
     let end = judge();
     if (end.missing !== null && isExcused) {
-      // What was out of reach has come after all, and spreads.
+      // A version that seemed unobtainable has appeared after all, so give it time to spread.
       world.runUntil(world.timeline.now() + span);
       end = judge();
     }
     if (end.missing !== null) throw new Violation("not_converged", `again: ${end.missing}`);
-    // A server that lies can offer for ever an image that no other server has.
+    // Skip this check if there is a Byzantine server, which can advertise an unobtainable image for ever.
     if (end.excused.length > 0 && cluster.hostile.size === 0) {
       world.runUntil(world.timeline.now() + ABANDON + span);
       const { missing } = judge(true);
       if (missing !== null)
         throw new Violation("not_converged", `an unavailable version blocks convergence: ${missing}`);
       const late = judge();
-      if (late.missing === null) end = late; // what came late needs no excuse
+      if (late.missing === null) end = late; // a version that arrived late no longer needs an exemption
     }
     if (cast.speaks && cluster.hostile.size === 0 && !isOperated && script.cluster.core === undefined)
       judgeLevels(cluster, coreSites(cluster));
@@ -258,7 +263,7 @@ function runInJail(script: Script, cast: Cast, options: RunOptions): Outcome {
     return { convergedAfter: wellSince === null ? null : wellSince - healAt, excused: end.excused };
   }
 
-  /** What is over by now is told as ended a while later. */
+  /** Checks that each problem that has left the status page is logged as resolved within a grace period. */
   function judgeLogs(sites: readonly Site[]): void {
     const unended = (): readonly string[] =>
       hostsOf(sites.map(({ host }) => host)).flatMap((host) => {
@@ -274,15 +279,18 @@ function runInJail(script: Script, cast: Cast, options: RunOptions): Outcome {
       throw new Violation("problem_untold", `a problem was never logged as resolved: ${silent}`);
   }
 
-  /** Until everything is old, has been looked at twice, and is gone where nothing keeps it. False: that takes too long. */
+  /**
+   * Runs until all images have expired and auto-clean has finished, then checks the result. Returns false if that would
+   * take too long.
+   */
   function letClean(sites: readonly Site[]): boolean {
     const cleaned = sites.filter(({ clean }) => clean !== null);
     const wait = oracle.untilOld(cleaned);
     if (cleaned.length === 0) return true;
     if (wait > OLD_WAIT_MAX) return false;
-    // What is damaged is fetched again, and does not go before that has ended or is given up.
+    // A damaged image is downloaded again, and cannot be removed until that download completes or is aborted.
     world.runUntil(world.timeline.now() + wait + CLEANED + (cluster.spoilt ? ABANDON : 0));
-    // Nor does what is in the place of an image that all others have removed meanwhile.
+    // Removal also waits for a download to the same path whose image all peers have removed in the meantime.
     if (oracle.isCleaningHeld(cleaned)) world.runUntil(world.timeline.now() + ABANDON + CLEANED);
     oracle.cleanEnds(cleaned);
     return true;
@@ -302,20 +310,20 @@ function runInJail(script: Script, cast: Cast, options: RunOptions): Outcome {
     return (
       [...clients.values()]
         .filter(({ name }) => world.host(name)?.state() === "running" && !cluster.damaged.has(name))
-        // A client that wants the word of each server asks for it twice a minute.
+        // Exempt clients with `--confirm`, which poll each server only twice a minute.
         .filter(({ upload }) => upload.confirm === undefined)
-        // What is old when it comes is not taken by servers that would remove it at once.
+        // Exempt backdated uploads, because servers do not download an image that auto-clean would remove immediately.
         .filter(({ upload }) => script.cluster.clean === undefined || upload.skew >= 0)
         .map(({ id }) => id)
     );
   }
 
-  /** A client may still be about to be accepted; what it then brings has to spread, too. */
+  /** Returns true if a client is still running. Its upload may yet be accepted, and must then spread too. */
   function uploading(): boolean {
     return pathsAwaited().size > 0;
   }
 
-  /** Where the images belong that some client still brings, or waits for receipts of. */
+  /** Returns the paths that running clients are uploading to or awaiting receipts for. */
   function pathsAwaited(): ReadonlySet<string> {
     const running = [...clients.values()].filter(({ name }) => world.host(name)?.state() === "running");
     return new Set(running.map(({ upload }) => upload.path));
@@ -370,13 +378,13 @@ function runInJail(script: Script, cast: Cast, options: RunOptions): Outcome {
 
 function failureOf(error: unknown, { world, nodes, clients }: Cluster): Failure {
   const where = { step: world.trace.steps(), time: world.timeline.now() };
-  // The sentence of another protocol stays as it is, and its story is of all servers.
+  // Keep a custom protocol's message unchanged, and name no host, so that the causal trace covers all servers.
   if (error instanceof Violation && error.code.startsWith("own_"))
     return { code: error.code, detail: error.message, host: null, ...where };
   if (error instanceof MachineFailure && error.cause instanceof Mistake) throw error.cause;
   if (error instanceof Violation) {
     const named = [...nodes.keys()].find((name) => new RegExp(`\\b${name}\\b`).test(error.message)) ?? null;
-    // The oracle numbers uploads; a script names their clients, and has `#7` for a content.
+    // Replace the oracle's upload IDs with client names, because `#7` denotes a content number in a script.
     const detail = error.message.replace(/#(\d+)\b/g, (number, id: string) => {
       const client = [...clients.values()].find((spec) => spec.id === Number(id));
       return client === undefined ? number : `the upload of ${client.name}`;
@@ -398,7 +406,7 @@ function sortByName<T>(map: Map<string, T>, names: readonly string[]): void {
   for (const [name, value] of entries) map.set(name, value);
 }
 
-/** Where a verb does something. */
+/** Returns the host that an action applies to. */
 function hostOf(verb: Verb): string {
   if (verb.kind === "split") return verb.from[0] ?? "*";
   if (verb.kind === "run") return "*";

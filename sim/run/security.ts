@@ -1,4 +1,4 @@
-/** The keys of a cluster and the modes of its servers, as an operator changes them. */
+/** Implements the `secure` verb, which changes the cluster keys and security mode of servers as an operator would. */
 import { OPEN, type Security } from "../../kernel/security.ts";
 import type { SecureVerb } from "../script/life.ts";
 import type { Cluster } from "./cluster.ts";
@@ -10,7 +10,7 @@ export function secure(cluster: Cluster, verb: SecureVerb): boolean {
   return names.map((name) => refresh(cluster, name)).includes(true);
 }
 
-/** False: there is no such server. */
+/** Applies the current security settings to a server. Returns false if there is no such server. */
 function refresh(cluster: Cluster, name: string): boolean {
   const spec = cluster.nodes.get(name);
   const host = cluster.world.host(name);
@@ -29,13 +29,16 @@ function isSame(a: Security, b: Security): boolean {
   return a.mode === b.mode && a.follows === b.follows && a.keys.join() === b.keys.join();
 }
 
-/** Two servers that do not understand each other never agree: then the operator gives all of them what the last line says. */
+/**
+ * Applies the last `secure` action to all servers if any two have incompatible settings, because they could never
+ * converge.
+ */
 export function healSecurity(cluster: Cluster): void {
   const last = cluster.secured.at(-1);
   if (last === undefined) return;
   const all = [...cluster.nodes.values()].map(({ security = OPEN }) => security);
   if (all.every((a) => all.every((b) => understands(a, b)))) return;
-  // The operator sets a mode. Only a new server without one follows the others.
+  // The operator sets an explicit mode. Only a new server without one follows its peers.
   const { follows: _, ...explicit } = last;
   secure(cluster, { ...explicit, host: "*" });
 }

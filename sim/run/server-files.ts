@@ -1,4 +1,4 @@
-/** The files of a server change while it runs. It is told of that, and judged by what they say from then on. */
+/** Changes the peer file, keep list or keys of a server during a run, and notifies both the server and the checkers. */
 import { keepLists, keepText } from "../script/keep-lists.ts";
 import type { SigningKey } from "../script/life.ts";
 import type { Deed } from "../script/script.ts";
@@ -7,7 +7,7 @@ import type { KeyRule, NodeSpec } from "./participants.ts";
 import { IMAGES } from "../network/addresses.ts";
 import type { Cluster } from "./cluster.ts";
 
-/** What is said of a key takes the place of what was said before. */
+/** Replaces the rule for a signing key, or removes it if `rule` is null. */
 export function withRule(
   rules: readonly KeyRule[],
   key: SigningKey,
@@ -17,17 +17,17 @@ export function withRule(
   return rule === null ? others : [...others, rule];
 }
 
-/** From now on a server is judged by what its files say. */
+/** Updates the checkers' view of a server to match its new configuration. */
 export function setSite({ sites, world }: Cluster, spec: NodeSpec): void {
   const host = world.host(spec.name);
   const site = host === undefined ? null : siteOf(spec, host, sites.get(spec.name));
   if (site !== null) sites.set(spec.name, site);
 }
 
-/** A name that leads to no address. */
+/** A host name that does not resolve. */
 export const NOWHERE = "n9999";
 
-/** The peer file of a server says something else from now on. */
+/** Replaces the peer file of a server. */
 export function setPeers(cluster: Cluster, name: string, listed: NodeSpec["peers"]): boolean {
   const peers = listed.filter((peer) => peer.name !== NOWHERE);
   const spec = cluster.nodes.get(name);
@@ -42,7 +42,7 @@ export function setPeers(cluster: Cluster, name: string, listed: NodeSpec["peers
   return true;
 }
 
-/** The keep list of a server says something else from now on. False where there is none. */
+/** Replaces the keep list of a server. Returns false if the server has no keep list. */
 export function setKeepList(
   cluster: Cluster,
   name: string,
@@ -50,7 +50,7 @@ export function setKeepList(
 ): boolean {
   const spec = cluster.nodes.get(name);
   if (spec?.clean?.list !== true) return false;
-  // At a line that can name no image, the server removes nothing.
+  // Skip lists with a path of the wrong depth, because such an entry makes the server suspend all removals.
   if (paths?.some((path) => path.split("/").length !== spec.levels + 2) === true) return false;
   const told = { ...spec, keepList: paths === null ? null : keepText(paths, form, IMAGES) };
   cluster.nodes.set(name, told);

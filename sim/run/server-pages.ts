@@ -1,4 +1,7 @@
-/** What a server shows: its status pages, and what its program makes of its state for probes, monitoring and systemd. */
+/**
+ * Renders the status output of a simulated server: its status pages, dashboard data, readiness probe, metrics and
+ * systemd status.
+ */
 import type { NodeState } from "../../kernel/node.ts";
 import { overviewOf, pathsAfter } from "../../kernel/overview.ts";
 import {
@@ -17,13 +20,13 @@ const OTHERS: ReadonlyMap<string, (state: NodeState) => Json> = new Map([
   ["words for systemd", healthWords],
 ]);
 
-/** Null where there is none. */
+/** Returns the content of an endpoint, or null if it does not exist. */
 export function pageOf(state: NodeState, path: string): Json {
   const other = OTHERS.get(path);
   return other === undefined ? statusPage(state, path) : other(state);
 }
 
-/** What the page of the cluster shows of a server, with the versions of all its paths. */
+/** Returns the server's dashboard data, with the versions of all its paths. */
 function overviewOfAll(state: NodeState): Json {
   const all = pathsAfter(state, "");
   return { ...overviewOf(state, Object.keys(all)), all };

@@ -1,4 +1,4 @@
-/** The servers of a script: each with the files that its operator gives it at its beginning. */
+/** Creates the servers of a script, each with its initial configuration, peer file and disks. */
 import { DEFAULT_SETTINGS, type Hook, type ServerSettings } from "../../kernel/config.ts";
 import { byEvent, type HookEvent } from "../../kernel/hook-events.ts";
 import { featuresWithout } from "../../kernel/features/feature.ts";
@@ -17,10 +17,10 @@ import { withRule, setSite } from "./server-files.ts";
 import { watchFaults } from "./failing-calls.ts";
 import type { Cluster } from "./cluster.ts";
 
-const IMAGES_DEVICE = 2; // a file system of its own: what syncs the images does not sync the database
+const IMAGES_DEVICE = 2; // a separate file system, so syncing the images does not sync the database
 const FOLDING = { fold: (name: string) => name.toLowerCase(), bytesMax: 255 };
 const HOOK_TIMEOUT = 60 * SECOND;
-/** Keys that may write where no `config` says otherwise. */
+/** The keys that may upload unless a `config` line overrides them. */
 const TRUSTED: readonly SigningKey[] = SIGNING_KEYS.filter((key) => key !== "stranger");
 
 export function addNode(
@@ -37,7 +37,7 @@ export function addNode(
   const keys = own?.keys ?? TRUSTED;
   const clean = own?.clean ?? script.cluster.clean ?? "no";
   const rules = clean === "no" ? null : clean;
-  const isHookless = !cast.speaks || own?.old === true || own?.isHookless === true; // other protocols have no hooks
+  const isHookless = !cast.speaks || own?.old === true || own?.isHookless === true; // custom protocols have no hooks
   const hooks = isHookless ? null : (script.cluster.hooks ?? null);
   const spec: NodeSpec = {
     name,
@@ -84,7 +84,9 @@ export function addNode(
   return host;
 }
 
-/** Names so long that the list of them all does not fit into a packet. */
+/**
+ * Returns the server's additional directories. Their names are long, so that the full list does not fit in one packet.
+ */
 function directoriesBeside({ cluster: { beside = 0 } }: Script, name: string): NodeSpec["directories"] {
   const count = Math.max(0, beside - (Number(name.slice(1)) % 2));
   return Array.from({ length: count }, (_, at) => {
@@ -114,7 +116,7 @@ export function zoneOf(zones: number | undefined, name: string): string | null {
   return zones === undefined ? null : `zone${Number(/\d+$/.exec(name)?.[0] ?? "0") % zones}`;
 }
 
-/** What the script says about one server's configuration. */
+/** Returns the script's `config` line for a server, if there is one. */
 function configOf({ lines }: Script, name: string): ConfigVerb | undefined {
   return lines.map(({ verb }) => verb).find((verb) => verb.kind === "config" && verb.host === name) as
     | ConfigVerb
@@ -125,7 +127,7 @@ export function peerFileOf(name: string, peers: readonly string[]): NodeSpec["pe
   return peers.filter((peer) => peer !== name).map(entryOf);
 }
 
-/** Of a thousand peer files of a thousand servers each. */
+/** Shares peer entries between peer files, because a run may have a thousand files of a thousand entries each. */
 const entries = new Map<string, NodeSpec["peers"][number]>();
 
 function entryOf(name: string): NodeSpec["peers"][number] {

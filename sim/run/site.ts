@@ -1,10 +1,13 @@
-/** How a server is judged, by what its files say just now. What was accepted under other rules may still be on its way. */
+/**
+ * Builds the checkers' view of a server from its current configuration. The view remembers earlier keys, because
+ * uploads accepted under them may still be in flight.
+ */
 import { firstNameOf } from "../disk/calls.ts";
 import type { Host } from "../world/host-types.ts";
 import type { Site } from "../oracle/oracle.ts";
 import type { NodeSpec } from "./participants.ts";
 
-/** @param before  how it was judged until now; undefined at its beginning */
+/** @param before  the previous view of this server, or undefined when the server is created */
 export function siteOf(spec: NodeSpec, { disk, clock }: Host, before: Site | undefined): Site | null {
   const { name, append, levels, isServing, clean } = spec;
   const [directory] = spec.directories;
@@ -28,7 +31,7 @@ export function siteOf(spec: NodeSpec, { disk, clock }: Host, before: Site | und
     hooks: spec.hooks ?? null,
     wall: () => clock.now().wall,
   };
-  // Other directories name no group of keys.
+  // The additional directories name no key group, so only master keys may write there.
   const masters: Pick<Site, "keys" | "lasting" | "takes"> = {
     keys: site.keys.filter((key) => key !== "second"),
     lasting: site.lasting.filter((key) => key !== "second"),

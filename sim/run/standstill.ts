@@ -1,6 +1,8 @@
 /**
- * What a server lacks for long, although another one has it, is a problem there with its cause, and the cause is true. Judged where
- * nothing but a fault of the network or of a disk keeps a version back, and where the bound is some seconds.
+ * Checks stall reporting: a server that keeps missing a version that a peer has must report a problem, and the reported
+ * cause must be real.
+ *
+ * The check applies only if the script lowers `stillMs` and nothing but network and disk faults can delay a version.
  */
 import type { TraceFields } from "../../kernel/log-events.ts";
 import type { Address, VPath } from "../../kernel/ids.ts";
@@ -25,18 +27,18 @@ type Cluster = {
 };
 
 export type Standstill = {
-  /** A server has said something in its log. */
+  /** Handles a trace event from a server. */
   said(host: Host, mark: string, fields: TraceFields): void;
-  /** A server's process begins: it knows of no problem. */
+  /** Records that a server has started, which clears its problems. */
   started(host: string): void;
-  /** A disk gets something of an image. */
+  /** Records progress: the server has written part of an image to disk. */
   moved(host: string): void;
 };
 
 const PLAIN = ["cut", "heal", "freeze", "link", "restart", "run", "look"];
-/** To hear of a version, to suspect a connection, and three trials of it. */
+/** Time allowed to learn of a version, suspect a connection and probe it three times. */
 const DELAY = 25 * SECOND;
-/** What a problem says was so when it was found, and is told a moment later. */
+/** A reported cause may have ended this long ago, because the report lags behind the detection. */
 const GRACE = 8 * SECOND;
 const NONE: Standstill = { said: () => {}, started: () => {}, moved: () => {} };
 
@@ -55,10 +57,10 @@ export function watchStandstill(cluster: Cluster): Standstill {
   const { network, timeline } = world;
   const bound = stillMs * MILLISECOND + DELAY;
   const told = new Map<string, Set<string>>();
-  /** When each server last had nothing to wait for, by path, and when something last came to it. */
+  /** The last time at which each server was up to date, by path, and the last time at which it made progress. */
   const wellAt = new Map<string, number>();
   const movedAt = new Map<string, number>();
-  /** When something was last cut between two servers, or a disk was last frozen. */
+  /** The last time at which each link was cut or each disk was frozen. */
   const faultAt = new Map<string, number>();
 
   function look(): void {
@@ -107,7 +109,7 @@ export function watchStandstill(cluster: Cluster): Standstill {
     return b.state === "up" && network.reaches(a, b, "datagrams") && network.reaches(b, a, "datagrams");
   }
 
-  /** When the image there was signed; 0 without one. */
+  /** Returns the signature timestamp of the committed image at a path, or 0 if there is none. */
   function rankAt({ name }: Host, path: string): number {
     const image = imageAt(cluster, name, path);
     const signed = [...clients.values()].flatMap((client) =>

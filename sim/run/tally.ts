@@ -1,7 +1,8 @@
 /**
- * Which faults hit, and in the middle of what: a count for each kind, and for each kind in each phase of the server that
- * it hit. A fault that never meets a phase is a place that no run has tested. Sights are rare situations that
- * a hunt has to reach now and then.
+ * Measures fault coverage: counts the injected faults by kind, and by the phase that the affected server was in.
+ *
+ * A combination of fault and phase that never occurs is untested. This module also counts the rare events that a search
+ * for failures should reach.
  */
 import type { FsCall } from "../../kernel/storage/call.ts";
 import type { DiskRequest } from "../../kernel/storage/request.ts";
@@ -12,24 +13,28 @@ import { type Activity, type Phase, phasesOf } from "../script/phases.ts";
 export type Counts = Readonly<Record<string, number>>;
 
 export type Tally = {
-  /** `host` null: it hit no particular host. Only servers have phases. */
+  /** Counts a fault. `host` is null if it hit no particular host. Phases are recorded only for servers. */
   hit(kind: string, host: Host | null): void;
   saw(sight: Sight): void;
   phasesAt(host: Host): ReadonlySet<Phase>;
-  /** Follows the downloads of a server by what it says. */
+  /** Tracks a server's downloads through its trace events. */
   marked(host: string, mark: string, path: string): void;
-  /** Follows the commits of a server by what they do. */
+  /** Tracks the progress of a server's commits and removals through their file-system calls. */
   performed(host: string, call: FsCall, request: DiskRequest["kind"], op: OpId): void;
-  /** What counts the traffic. */
+  /** Sets the function that measures the traffic so far. */
   measure(traffic: () => number): void;
-  /** How much of it there was before the first fault hit; null when none has. */
+  /** Returns the amount of traffic before the first fault, or null if there has been no fault. */
   calm(): number | null;
   faults(): Counts;
-  /** `kind phase`. */
+  /** Returns the fault counts, keyed by `kind phase`. */
   cells(): Counts;
   sights(): Counts;
 };
 
+/**
+ * The rare events that a search should reach. The names are frozen: `U11` is the atomic switch, `U12` its sync, `U13`
+ * and `U14` record the commit, `RM2` writes the tombstone, `RM3` hides the tree and `RM4` deletes the state file.
+ */
 export const SIGHTS = [
   "cut_between_U11_U12",
   "cut_between_U12_U13",
@@ -50,12 +55,15 @@ export const SIGHTS = [
 ] as const;
 export type Sight = (typeof SIGHTS)[number];
 
-/** What is done to a cluster without harm: no fault. */
+/** Actions that are counted, but are not faults. */
 const HARMLESS = ["upload", "rate", "join"];
 const ENDS = ["download_done", "download_aborted", "download_superseded"];
-/** How far a commit has come, by the calls of its last steps: U11 is a rename to the image's name, U13 one of a promise. */
+/**
+ * The rare event for a power cut after each final step of a commit: the atomic switch, its sync, and the rename of the
+ * upload record.
+ */
 const STEPS: readonly Sight[] = ["cut_between_U11_U12", "cut_between_U12_U13", "cut_between_U13_U14"];
-/** Of a removal: RM2 is the rename of a floor, RM3 that of the image. */
+/** The rare event for a power cut after each step of a removal: writing the tombstone, and hiding the tree. */
 const REMOVAL_STEPS: readonly Sight[] = ["cut_between_RM2_RM3", "cut_between_RM3_RM4"];
 
 export function createTally(isServer: (host: string) => boolean): Tally {
@@ -63,12 +71,12 @@ export function createTally(isServer: (host: string) => boolean): Tally {
   const cells = new Map<string, Map<Phase, number>>();
   const sights: Record<string, number> = {};
   const downloads = new Map<string, Set<string>>();
-  /** By server and request, how many of U11, U12 and U13 are done. */
+  /** By server and disk request: the number of completed commit steps (see `STEPS`). */
   const commits = new Map<string, Map<OpId, number>>();
-  /** The same of RM2 and RM3. */
+  /** By server and disk request: the number of completed removal steps (see `REMOVAL_STEPS`). */
   const removals = new Map<string, Map<OpId, number>>();
 
-  /** What a host was about when it was looked at last: most faults hit it in the same. */
+  /** Caches each host's phases, because consecutive faults usually find it in the same state. */
   const looked = new Map<Host, Activity & { readonly phases: ReadonlySet<Phase> }>();
 
   let traffic = (): number => 0;
@@ -153,7 +161,7 @@ export function createTally(isServer: (host: string) => boolean): Tally {
       const done = running.get(op) ?? 0;
       if (call.call === "rename") {
         if (call.to.endsWith(".state")) running.set(op, 3);
-        // Neither what stood in the way, and is set aside, nor the floor.
+        // Count only the atomic switch, and not the renames that move an obstacle aside or replace the floor file.
         else if (call.mode !== "replace" && !call.to.startsWith(".")) running.set(op, 1);
       } else if (call.call === "sync" && (done === 1 || done === 3)) {
         if (done === 3) running.delete(op);

@@ -1,10 +1,11 @@
 /**
- * What waits for a server to come to a phase of the protocol: the short ones are rarely met by what happens at a time.
+ * Implements `when` lines, which perform an action when a server enters a protocol phase. Faults at fixed times would
+ * rarely hit the short phases.
  *
- *   armed --the nth entry--> in it --the kth call there, where one is asked for--> due --delay--> done
+ *   armed --nth entry--> in phase --kth disk call, if specified--> due --delay--> done
  *
- * A server that is in the phase when the line is armed has entered it. What is due happens between two calls of the disk, and
- * never after the healing.
+ * If the server is already in the phase when the trigger is armed, that counts as an entry. The action runs between two
+ * disk calls, and never after the faults have ended.
  */
 import type { FsCall } from "../../kernel/storage/call.ts";
 import type { DiskRequest } from "../../kernel/storage/request.ts";
@@ -13,15 +14,15 @@ import type { WhenPhase, WhenVerb } from "../script/script.ts";
 import type { Timeline } from "../world/timeline.ts";
 
 export type Triggers = {
-  /** `text` names it among those that never came. */
+  /** Arms a trigger. `text` identifies it in the list of triggers that never fired. */
   arm(verb: WhenVerb, text: string, act: () => void): void;
-  /** What a host is about may be something else now. */
+  /** Re-evaluates a host's triggers, because its phase may have changed. */
   changed(host: string): void;
-  /** A call was performed at a host, for a request of this kind. */
+  /** Counts a file-system call that a host made for a disk request of the given kind. */
   performed(host: string, call: FsCall["call"], request: DiskRequest["kind"]): void;
-  /** How many have not happened yet. */
+  /** Returns the number of triggers that have not fired yet. */
   waiting(): number;
-  /** None of them happens any more: their texts, in the order in which they were armed. */
+  /** Cancels the remaining triggers, and returns their texts in the order in which they were armed. */
   disarm(): readonly string[];
 };
 
@@ -100,7 +101,7 @@ export function createTriggers(
   };
 }
 
-/** Phases whose calls are those of their own requests; in the others every call counts. */
+/** Phases in which only the calls of the phase's own disk requests count. In other phases, every call counts. */
 const HAVE_REQUESTS: ReadonlySet<string> = new Set<Phase>([
   "recovering",
   "promising",

@@ -1,9 +1,12 @@
-/** Scripts in which servers and their network meet no fault, so that more is expected of them. */
+/** Recognises scripts without server or network faults, to which stricter checks apply. */
 import { deedOf, type Script } from "../script/script.ts";
 
 const HARMLESS = ["upload", "read", "look", "record", "disable", "run"];
 
-/** At most clients are slow, or end early. Images that wait for memory may wait for long. */
+/**
+ * Returns true if the only faults are slow or crashing clients. Scripts with auto-clean or an index memory limit, which
+ * can delay images, are excluded.
+ */
 export function isUnharmed({ cluster, lines }: Script): boolean {
   if (cluster.limits?.downloadIndexBytesMax !== undefined || cluster.clean !== undefined) return false;
   return lines.every(({ verb }) => {

@@ -1,4 +1,7 @@
-/** Uploads of a script: each is a client on a computer of its own. */
+/**
+ * Implements the `upload` verb: creates a client on its own host, with a source tree, and registers the upload with the
+ * oracle.
+ */
 import { featuresWithout } from "../../kernel/features/feature.ts";
 import type { Address, VPath } from "../../kernel/ids.ts";
 import type { NodeState } from "../../kernel/node.ts";
@@ -24,11 +27,11 @@ import type { Host } from "../world/host-types.ts";
 import { MILLISECOND } from "../world/timeline.ts";
 
 const SOURCE = "/home/source" as RootName;
-/** Numbers of what comes back, beside those of the uploads. */
+/** Offset added to an upload's ID to form the ID of its pre-signed rollback. */
 export const RETREATS = 100_000;
 type Back = { readonly upload: UploadVerb; readonly image: string };
 
-const NO_IMAGE = "0".repeat(64); // no image has this id
+const NO_IMAGE = "0".repeat(64); // an ID that matches no image
 
 function contentOfUpload({
   content,
@@ -39,14 +42,16 @@ function contentOfUpload({
   return isEmpty === true ? new Map() : contentOf(content, files, bytes);
 }
 
-/** A client whose line says what is in an image: that of a rollback does not. */
+/** Returns a client that uploaded the image from files. A rollback's client does not know the content. */
 function withFiles({ clients, signedBy }: Cluster, image: string | null | undefined): ClientSpec | undefined {
   return [...clients.values()].find(
     ({ name, known }) => known === null && signedBy(name)?.image === (image ?? ""),
   );
 }
 
-/** The image that servers have comes back if it is bad: as one more upload, which only servers make. */
+/**
+ * Builds a canary plan. The rollback to the current image is registered as an extra upload, which only servers perform.
+ */
 function planOf(
   cluster: Cluster,
   { path, key, to }: UploadVerb,
@@ -72,7 +77,10 @@ function planOf(
   return { steps: machines, before: before === undefined ? null : present, retreat };
 }
 
-/** An upload whose image comes back. A user can only name a version that a server lists, and then needs no files. */
+/**
+ * Returns the image and original upload that a rollback restores. Like a user, the client can only name a version that
+ * a server lists.
+ */
 function broughtBack(cluster: Cluster, { path, back, to }: UploadVerb): Back | null {
   if (back === undefined) return null;
   const image = cluster.signedBy(back)?.image;
@@ -86,7 +94,7 @@ function broughtBack(cluster: Cluster, { path, back, to }: UploadVerb): Back | n
   return isListed ? { upload, image } : null;
 }
 
-/** A client that has changed a mounted directory: it has the blocks that are new. */
+/** Returns the changed blocks for a partial upload, such as a mount makes, or null for a full upload. */
 function partOfUpload(cluster: Cluster, { old, isPart, caches }: UploadVerb, content: Content): Part | null {
   const before = old === null ? undefined : cluster.clients.get(old);
   if (isPart === undefined || caches === true || before === undefined || before.known !== null) return null;
@@ -102,7 +110,7 @@ function changingSourceOf(
   const { other, files, bytes, switches = 1, every = 10 } = verb;
   if (other === undefined) return null;
   const change = (from: Content, to: Content): void => {
-    host.disk.setFaultHook(null); // the faults of the script are for the client's calls
+    host.disk.setFaultHook(null); // the script's disk faults apply only to the client's own calls
     changeTree(host.disk, SOURCE, from, to);
     watchFaults(cluster, host);
   };
@@ -116,10 +124,10 @@ function changingSourceOf(
   });
 }
 
-/** Each upload is a process on a computer of its own, so that one name may upload twice. */
+/** Starts an upload. Each upload runs on its own host, so a script may use one client name twice. */
 export function startUpload(cluster: Cluster, cast: Cast, verb: UploadVerb, given?: Content): void {
   const back = cast.speaks ? broughtBack(cluster, verb) : null;
-  // Other protocols have no question about an upload without files.
+  // Custom protocols never get empty uploads, because they have no check for them.
   const written = cast.speaks ? (back?.upload ?? verb) : { ...verb, isEmpty: undefined };
   const content = given ?? contentOfUpload(written);
   const { world, clients, oracle } = cluster;

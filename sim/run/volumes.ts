@@ -1,4 +1,4 @@
-/** The verbs `mount` and `unmount`: an operator mounts volumes inside the trees of a server. */
+/** Implements the verbs `mount` and `unmount`, with which an operator mounts volumes inside a server's trees. */
 import type { ByteString } from "../../kernel/text.ts";
 import type { Space } from "../../kernel/event.ts";
 import { IMAGES } from "../network/addresses.ts";
@@ -11,14 +11,15 @@ import type { Cluster } from "./cluster.ts";
 const POLL = 5 * SECOND;
 const EMPTY_DISK_BYTES = 2 ** 40;
 
-/** Mounts a volume on the `nth` entry of the visible or the hidden trees, counting the top of each tree. */
+/** Mounts a volume on the `nth` entry of the published or hidden trees. The root of each tree counts as an entry. */
 export function mountVolume(
   cluster: Cluster,
   host: Host,
   verb: Extract<LifeVerb, { kind: "mount" }>,
 ): boolean {
   const levels = cluster.nodes.get(host.name)?.levels ?? 1;
-  // Between the last check of a tree and its rename, no server could notice a mount.
+  // Do not mount during a commit or stage creation, because no server could detect a mount between its last check of a
+  // tree and the rename.
   const requests = host.requests();
   if (cluster.healed || requests.has("commit") || requests.has("prepare_stage")) return false;
   const candidates = [...host.disk.tree(IMAGES)].filter(([path, { kind }]) => {
@@ -29,7 +30,7 @@ export function mountVolume(
   const isFirst = host.disk.mountPoints(IMAGES).length === 0;
   const options = { isBind: verb.isBind === true, isReadOnly: verb.isReadOnly === true };
   if (path === undefined || !host.disk.mount(IMAGES, path, options)) return false;
-  cluster.oracle.disturbed(host.name); // calls fail at the mount point
+  cluster.oracle.disturbed(host.name); // disk calls may now fail at the mount point
   if (isFirst) pollMounts(cluster, host);
   return true;
 }
@@ -44,7 +45,7 @@ function pollMounts(cluster: Cluster, host: Host): void {
   if (reportMounts(cluster, host)) cluster.world.timeline.after(POLL, () => pollMounts(cluster, host));
 }
 
-/** Sends the server the mount table, together with the free space that the script has set. False if nothing is mounted. */
+/** Sends the server its mount table and the free space that the script has set. Returns false if nothing is mounted. */
 function reportMounts({ nodes }: Cluster, host: Host): boolean {
   const mounts = host.disk.mountPoints(IMAGES) as readonly ByteString[];
   const { space = [], directories = [] } = nodes.get(host.name) ?? {};

@@ -1,6 +1,8 @@
 /**
- * The blocks that a client with an open version wants. Each comes once and in time, with the bytes of that version; and it comes where
- * one of the servers that the client was given had it all the while, and met no fault.
+ * Checks the block requests of a client that keeps a version open.
+ *
+ * Each request gets one timely result, with the bytes of that version. It must succeed if one of the client's servers
+ * had the block throughout and suffered no fault.
  */
 import type { Effect } from "../../kernel/effect.ts";
 import { BLOCK_BYTES, type PackedIndex } from "../../kernel/index/packed.ts";
@@ -12,21 +14,24 @@ import { Violation } from "../oracle/violation.ts";
 export type WantedBlocks = {
   wanted(block: number, time: number): void;
   given(block: number, given: Extract<Effect, { kind: "block" }>["given"]): void;
-  /** A fault has hit a server, or the way to it. */
+  /** Records that a fault has hit a server or the link to it. */
   disturbed(server: string): void;
-  /** Servers may have something else now. */
+  /** Re-evaluates the pending requests, because the servers' contents may have changed. */
   changed(): void;
-  /** Fails when a block has been wanted since before this time. */
+  /** Fails if a block that was requested before `time` is still pending. */
   overdue(time: number): void;
 };
 
-/** What a file of the version has there. */
+/** The expected bytes of a block, with its file name and offset. */
 export type BlockBytes = { readonly name: string; readonly offset: number; readonly bytes: Uint8Array };
 
 type Wish = {
   readonly since: number;
   readonly want: BlockBytes | null;
-  /** Servers that have met no fault since, and those of them that have had the block in their image. */
+  /**
+   * Servers that have had no fault since the request, and (in `steady`) those among them that have also had the block
+   * throughout.
+   */
   readonly well: Set<string>;
   readonly steady: Set<string>;
 };
@@ -34,14 +39,14 @@ type Wish = {
 type Opened = {
   readonly client: string;
   readonly index: PackedIndex;
-  /** Null: a server that lies has made it up. */
+  /** The uploaded content, or null if a Byzantine server invented the image. */
   readonly content: Content | null;
   readonly servers: readonly string[];
-  /** Whether a server can give a block that was wanted at a time. */
+  /** Returns true if a server has been able to supply the block ever since `since`. */
   readonly gives: (server: string, want: BlockBytes, since: number) => boolean;
-  /** Whether a server keeps the version, replaced by another one. */
+  /** Returns true if a server still has the open version as a retained version. */
   readonly keeps: (server: string) => boolean;
-  /** Its deadline is so short that others cannot be tried. */
+  /** True if the deadline is too short for the client to try other servers. */
   readonly isShort: boolean;
 };
 
@@ -62,7 +67,7 @@ export function createWantedBlocks(opened: Opened): WantedBlocks {
 
   return {
     wanted(block, since) {
-      if (wishes.has(block)) return; // it is answered once for all
+      if (wishes.has(block)) return; // concurrent requests for one block share a single result
       const wish = { since, want: bytesOf(block), well: new Set(servers), steady: new Set(servers) };
       wishes.set(block, wish);
       review(wish);
@@ -83,7 +88,7 @@ export function createWantedBlocks(opened: Opened): WantedBlocks {
         throw new Violation("wrong_reading", `${about} of ${want.name}, but received the wrong content`);
       }
       if (want === null || given.code === "stopped" || (given.code === "deadline" && isShort)) return;
-      review(wish); // an upload may have replaced the version meanwhile
+      review(wish); // an upload may have replaced the version in the meantime
       const [server = [...well].find(keeps)] = steady;
       if (server === undefined) return;
       throw new Violation("reading_failed", `${about} and got ${given.code}, although ${server} has it`);
@@ -105,7 +110,7 @@ export function createWantedBlocks(opened: Opened): WantedBlocks {
   };
 }
 
-/** Whether a tree has the same bytes at the same place of a file. */
+/** Returns true if the content has the same bytes at the same file and offset. */
 export function hasBytes(content: Content, { name, offset, bytes }: BlockBytes): boolean {
   const own = content.get(name);
   return own?.kind === "file" && equalWords(own.bytes.subarray(offset, offset + BLOCK_BYTES), bytes);

@@ -1,4 +1,7 @@
-/** What the servers and clients of a run say to their logs and users: which upload it is about, and what the oracle learns from it. */
+/**
+ * Observes the trace events and reports of servers and clients, attributes each to an upload, and passes it to the
+ * oracle.
+ */
 import { SOURCE_EMPTY } from "../../kernel/client/uploader.ts";
 import type { Report } from "../../kernel/report.ts";
 import { FUTURE_MS } from "../oracle/convergence.ts";
@@ -11,7 +14,7 @@ import type { World } from "../world/world.ts";
 import type { Cast, ClientSpec, Lookup, NodeSpec, Seen } from "./participants.ts";
 import type { Tally } from "./tally.ts";
 
-/** The cluster that is heard. */
+/** The parts of the cluster state that the observer needs. */
 type Cluster = {
   readonly script: Script;
   readonly world: World;
@@ -28,42 +31,43 @@ type Cluster = {
 };
 
 export type Witness = {
-  /** What each client has signed, by the client's name. */
+  /** The version that each client has signed, by client name. */
   readonly signed: ReadonlyMap<string, Signed>;
-  /** A server or client has written a line to its log. */
+  /** Handles a trace event from a server or client. */
   logged(cluster: Cluster, host: Host, seen: Extract<Seen, { kind: "mark" }>): void;
-  /** A client has told its user something. */
+  /** Handles a report from a client to its user. */
   reported(cluster: Cluster, host: Host, report: Report): void;
-  /** A fault has hit this client. */
+  /** Records that a fault has hit this client. */
   disturbed(client: string): void;
-  /** Some message was damaged. */
+  /** Records that some message was corrupted in transit. */
   doubt(): void;
 };
 
-/** An upload is signed so much later than the version before, where the clock is behind that. */
+/** A client whose clock is behind the current version signs up to this many milliseconds after that version. */
 const AFTER_MS = 2;
 
-/** Lines after which servers know of others than all, or some take other images. */
+/** Verbs that can change the membership that servers see, or the images that they accept. */
 const MEMBERS: readonly string[] = ["join", "leave", "peers", "names", "config", "reload", "keys", "start"];
 
-/** @param nodes  the servers of the run, by name; others may come */
+/** @param nodes  the servers of the run by name, including those that join later */
 export function createWitness(cast: Cast, nodes: ReadonlyMap<string, NodeSpec>): Witness {
   const troubled = new Set<string>();
   const signed = new Map<string, Signed>();
   const signings = new Map<string, number[]>();
   const signedAt = new Map<number, number>();
   const versions = new Map<number, { readonly at: string; readonly image: string }>();
-  /** By path and key, the times that were signed. */
+  /** The signature timestamps so far, by path and signing key. */
   const timesBy = new Map<string, readonly number[]>();
   let isFlipped = false;
-  /** By server, by path and timestamp, the image that it accepted last. */
+  /** By server, path and timestamp: the image that the server accepted last. */
   const met = new Map<string, Map<string, string>>();
 
   const lookup: Lookup = {
     uploadsOf: (path, image, timestamp) => signings.get(`${path} ${image} ${timestamp}`) ?? [],
     hostOfMachine(machine) {
       const found = [...nodes.values()].filter((spec) => spec.machine === machine);
-      return found.length === 1 ? (found[0]?.name ?? null) : null; // a cloned id names no single host
+      // A cloned machine ID does not identify a single host.
+      return found.length === 1 ? (found[0]?.name ?? null) : null;
     },
     hostOfAddress: (address) => [...nodes.values()].find((spec) => spec.address === address)?.name ?? null,
   };
@@ -74,7 +78,7 @@ export function createWitness(cast: Cast, nodes: ReadonlyMap<string, NodeSpec>):
     for (const observation of cast.observe(spec, seen, lookup)) observe(cluster, observation, host);
   }
 
-  /** The same server has accepted another image with this timestamp at this path. */
+  /** Returns true if the server has already accepted a different image with the same path and timestamp. */
   function hasEqual(upload: number, host: string): boolean {
     const mine = versions.get(upload);
     const there = met.get(host) ?? new Map<string, string>();
@@ -85,7 +89,10 @@ export function createWitness(cast: Cast, nodes: ReadonlyMap<string, NodeSpec>):
     return before !== undefined && before !== mine.image;
   }
 
-  /** Of a cluster that stays as it is, a client that wants all knows how many these are. */
+  /**
+   * Returns how many servers must confirm an upload. With `--confirm all`, the number is certain only if the membership
+   * never changes.
+   */
   function wantedBy(
     { lines }: Script,
     { upload: { confirm = 0 } }: ClientSpec,
@@ -106,7 +113,7 @@ export function createWitness(cast: Cast, nodes: ReadonlyMap<string, NodeSpec>):
     if (spec?.id === seen.upload) signed.set(spec.name, seen);
     if (cast.speaks && isRefused(spec))
       throw new Violation("empty_signed", `${spec?.name} signed an image without files`);
-    // A client trusts its own key alone.
+    // A client trusts only its own key, so only its own earlier signatures justify a timestamp in the future.
     const own = `${spec?.upload.path} ${spec?.upload.key}`;
     const before = timesBy.get(own) ?? [];
     timesBy.set(own, [...before, seen.timestamp]);
@@ -118,7 +125,7 @@ export function createWitness(cast: Cast, nodes: ReadonlyMap<string, NodeSpec>):
       );
     const counts = (time: number): boolean =>
       time <= seen.timestamp + FUTURE_MS - AFTER_MS || before.includes(time);
-    // Before the first fault every server has answered it.
+    // Until the first fault, every server responds to the client's query for the current version.
     if (spec?.upload.looks === true && tally.calm() === null)
       for (const to of spec.upload.to) {
         const site = sites.get(to);
@@ -134,7 +141,8 @@ export function createWitness(cast: Cast, nodes: ReadonlyMap<string, NodeSpec>):
   function observe(cluster: Cluster, seen: Observation, host: Host): void {
     const { clients, deliveries, hostile, oracle, sites, steps, tally, world } = cluster;
     if (seen.kind === "signed") sign(cluster, seen, host.clock.now().wall);
-    // It may have been judged by the clock as it was before it was set.
+    // If the clock was stepped after the signature, the server may have validated the timestamp against the earlier
+    // time.
     const steady = (steps.get(host.name) ?? 0) <= (signedAt.get(seen.upload) ?? 0);
     if (seen.kind === "accepted" && hasEqual(seen.upload, seen.host)) tally.saw("equal_timestamps_met");
     if (seen.kind === "accepted" && seen.fresh === true && steady) {
@@ -143,7 +151,7 @@ export function createWitness(cast: Cast, nodes: ReadonlyMap<string, NodeSpec>):
     const site = seen.kind === "acknowledged" && clients.has(host.name) ? sites.get(seen.host) : undefined;
     if (site !== undefined && !isFlipped && hostile.size === 0) oracle.hooks.received(site, seen.upload);
     if (seen.kind === "acknowledged") deliveries.reported(seen.upload, seen.host, world.timeline.now());
-    // What a server that lies accepts or reports is no promise.
+    // Acceptances and receipts from a Byzantine server guarantee nothing.
     if ("host" in seen && hostile.has(seen.host)) return;
     oracle.observe(seen);
   }
@@ -168,7 +176,7 @@ export function createWitness(cast: Cast, nodes: ReadonlyMap<string, NodeSpec>):
   };
 }
 
-/** Without a file in its directory it replaces nothing. */
+/** Returns true if the client must refuse its upload, because it would replace an image with an empty directory. */
 function isRefused(client: ClientSpec | undefined): boolean {
   return client?.upload.isEmpty === true && client.upload.mode === "replace";
 }

@@ -1,14 +1,16 @@
 /**
- * The form of a script's line, as a list of pieces. Each piece reads its words, prints them, and says how it is written, so the type
- * of a verb, its parser, its printer and its help cannot differ. `"for as lasting"` is the option `for=` in the member `lasting`.
+ * Combinators that define the grammar of a script line as a list of elements.
+ *
+ * Each element parses, prints and documents its own words, so a verb's type, parser, printer and help text cannot
+ * disagree. The specification `"for as lasting"` stores the option `for=` in the field `lasting`.
  */
 import { fail, type Word, type Words, YES_NO } from "./parse-words.ts";
 
 export type Piece<Members> = {
-  /** As the help shows it. */
+  /** The syntax of this element in the help text. */
   readonly shown: string;
   readonly about?: string | undefined;
-  /** Its options, which may stand anywhere in the line. */
+  /** Names of this element's `name=value` options, which may appear anywhere in the line. */
   readonly names?: readonly string[];
   readonly parse: (words: Words) => Members;
   print(members: Members): readonly string[];
@@ -16,7 +18,7 @@ export type Piece<Members> = {
 
 export type Form<Members> = Piece<Members> & { readonly pieces: readonly Piece<object>[] };
 export type MembersOf<P> = P extends { readonly parse: (words: Words) => infer Members } ? Members : never;
-/** The verbs of a table, each with its name as `kind`. */
+/** The union of the parsed forms of all verbs in a table, discriminated by the verb's name in `kind`. */
 export type VerbsOf<Table> = {
   [Kind in keyof Table]: Flat<{ kind: Kind } & MembersOf<Table[Kind]>>;
 }[keyof Table];
@@ -29,6 +31,7 @@ type KeyOf<Spec extends string> = Spec extends `${string} as ${infer Key}` ? Key
 type Has<Spec extends string, T> = Record<KeyOf<Spec>, T>;
 type Loose = Readonly<Record<string, unknown>>;
 
+/** Combines elements into the grammar of one verb. `about` is its help text. */
 export function form<const Pieces extends readonly Piece<object>[]>(
   about: string,
   ...pieces: Pieces
@@ -47,7 +50,7 @@ export function form<const Pieces extends readonly Piece<object>[]>(
   };
 }
 
-/** A word at its place. `what` names it when it is missing. */
+/** Defines a positional argument. `what` describes it in the error message if it is missing. */
 export function word<const Key extends string, T>(
   key: Key,
   of: Word<T>,
@@ -60,7 +63,7 @@ export function word<const Key extends string, T>(
   };
 }
 
-/** A word that is always the same. */
+/** Defines a fixed keyword. `otherwise` is the error message if a different word appears. */
 export function literal(text: string, otherwise: string): Piece<object> {
   return {
     shown: text,
@@ -69,7 +72,7 @@ export function literal(text: string, otherwise: string): Piece<object> {
   };
 }
 
-/** A piece with a condition on its members: `wrong` returns the reason for a refusal. */
+/** Adds validation to an element. `wrong` returns an error message, or null if the fields are valid. */
 export function checked<P extends Piece<object>>(
   piece: P,
   wrong: (members: MembersOf<P>) => string | null,
@@ -84,7 +87,7 @@ export function checked<P extends Piece<object>>(
   };
 }
 
-/** An option that has to be there. */
+/** Defines a required option. */
 export function needed<const Spec extends string, T>(
   spec: Spec,
   of: Word<T>,
@@ -100,7 +103,7 @@ export function needed<const Spec extends string, T>(
   return { ...piece, shown: piece.shown.slice(1, -1) };
 }
 
-/** An option without which the member is missing. */
+/** Defines an option whose field is absent if the option is omitted. */
 export function optional<const Spec extends string, T>(
   spec: Spec,
   of: Word<T>,
@@ -115,7 +118,7 @@ export function optional<const Spec extends string, T>(
   );
 }
 
-/** An option with a usual value, which is not printed. */
+/** Defines an option with a default value. The option is printed only if its value differs from the default. */
 export function usual<const Spec extends string, T, const Usual extends T | null>(
   spec: Spec,
   of: Word<T>,
@@ -131,7 +134,7 @@ export function usual<const Spec extends string, T, const Usual extends T | null
   );
 }
 
-/** An option with a usual value, which is printed, too. */
+/** Defines an option with a default value. The option is always printed. */
 export function always<const Spec extends string, T>(
   spec: Spec,
   of: Word<T>,
@@ -147,13 +150,13 @@ export function always<const Spec extends string, T>(
   );
 }
 
-/** An option whose member is true or missing. `on`: the word for true. */
+/** Defines a flag whose field is either true or absent. `on` is the word that sets it. */
 export function flag<const Spec extends string>(
   spec: Spec,
   about: string,
   on: "yes" | "no" = "yes",
 ): Piece<Partial<Has<Spec, true>>> {
-  const of = {
+  const of: Word<true | undefined> = {
     shown: on,
     parse: (text: string) => YES_NO.parse(text) === (on === "yes") || undefined,
     print: () => on,

@@ -1,14 +1,14 @@
-/** Commands of the operator that the servers of a script have. */
+/** The script options that configure the servers' hooks. */
 import { type ByEvent, HOOK_EVENTS } from "../../kernel/hook-events.ts";
 import { type Form, form, optional, type Piece, usual } from "./form.ts";
 import { fail, listOf, oneOf, or, orEmpty, TIME, whole, type Word } from "./parse-words.ts";
 import { MILLISECOND } from "../world/timeline.ts";
 
-/** Of each event the contents for which its command fails; null: the servers have no such command. */
+/** For each hook, the content numbers for which it fails, or null if the hook is not configured. */
 export type HookRules = ByEvent<readonly number[] | null> & {
-  /** Microseconds; null: no command comes near its time limit. */
+  /** The hook timeout in microseconds, or null if no hook comes close to timing out. */
   readonly timeout: number | null;
-  /** Microseconds that a command takes at most, while faults last; without it, a moment. */
+  /** Maximum duration of a hook in microseconds while faults are active. By default, hooks finish quickly. */
   readonly takes?: number;
 };
 

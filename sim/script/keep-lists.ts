@@ -1,4 +1,7 @@
-/** Keep lists as people and their programs write them: what is named is the same in every form but the last three. */
+/**
+ * Generates keep lists in the formats that people and scripts write in practice. All formats except the last three name
+ * the same images.
+ */
 import type { Event } from "../../kernel/event.ts";
 import { keyOf, type VPath } from "../../kernel/ids.ts";
 import type { CleanRules } from "./retention-rules.ts";
@@ -19,7 +22,11 @@ export const KEEP_FORMS = [
 ] as const;
 export type KeepForm = (typeof KEEP_FORMS)[number];
 
-/** @param root  where the images are on the disk */
+/**
+ * Returns the text of a keep list that names `paths` in the given format.
+ *
+ * @param root the image directory on the disk
+ */
 export function keepText(paths: readonly string[], form: KeepForm, root: string): string {
   const names = paths.map((path) => path.slice(keyOf(path as VPath).length + 2));
   const lines = (lineOf: (name: string) => string): string =>
@@ -39,15 +46,15 @@ export function keepText(paths: readonly string[], form: KeepForm, root: string)
       return lines((name) => `\u001b[0m\u001b[01;34m${name}\u001b[0m`);
     case "mac":
       return lines((name) => name).replaceAll("\n", "\r");
-    case "cut": // the program that writes it has stopped in the middle of the last name
+    case "cut": // The writer stopped in the middle of the last name.
       return lines((name) => name).slice(0, -2);
     case "place": {
-      // And a path that ends before an image: it says nothing about which image to keep.
+      // Append a path that stops above the image level, and so does not identify any image.
       const [first = "name"] = names;
       const place = root.split("/").slice(0, first.split("/").length + 1);
       return `${lines((name) => name)}${place.join("/")}\n`;
     }
-    case "equals": // perhaps all of it is the name, and perhaps a part
+    case "equals": // The name is ambiguous: it could be the whole word, or only the part after `=`.
       return lines((name) => name.replace(/[^/]+$/, "release=$&"));
     default:
       return lines((name) => name);
@@ -59,17 +66,18 @@ type Configured = {
   readonly levels: number;
   readonly isServing: boolean;
   readonly directories: readonly { readonly key: string; readonly root: RootName }[];
-  /** The text of its file; null when it cannot be read. */
+  /** The text of the keep list file, or null if it is unreadable. */
   readonly keepList: string | null;
 };
 
-/** What a server is told of its keep lists. */
+/** Returns the `keep_list` events that deliver a server's keep lists to its kernel. */
 export function keepLists({ clean, keepList, directories, levels, isServing }: Configured): readonly Event[] {
   if (!isServing || clean?.list !== true) return [];
   return directories.map(({ key, root }) => ({
     kind: "keep_list",
     place: { key, numLevels: levels, roots: [root] },
-    // What is no plain text is read in several ways.
+    // Lists with quotes or comments also supply `forms`, to exercise the handling of alternative Unicode
+    // normalisations.
     file:
       keepList === null
         ? { kind: "unread", why: "no such file" }

@@ -1,11 +1,13 @@
 /**
- * Every kind of fault as it is counted when it hits, and which phases of a server it can meet: what a campaign has to
- * have seen. What cannot be is excluded by what a kind needs, never by what happened to be missed.
+ * Lists every kind of fault, and the server phases in which it can occur. A search is complete only when it has covered
+ * every possible combination of fault and phase.
+ *
+ * Exclude a combination only if it is impossible by construction, never because searches happen to miss it.
  */
 import { FAILING_CODES } from "./script.ts";
 import { type Phase, PHASES } from "./phases.ts";
 
-/** What a kind of fault needs of the server that it hits. */
+/** A group of fault kinds, the phases in which they cannot occur, and the reason. */
 type Need = {
   readonly kinds: readonly string[];
   readonly never: readonly Phase[];
@@ -29,17 +31,17 @@ const NEEDS: readonly Need[] = [
       "flap",
     ],
     never: [],
-    reason: "datagrams are sent to whoever was heard, whatever it does",
+    reason: "peers send datagrams to every known server, in any phase",
   },
   {
     kinds: ["off"],
     never: PHASES.filter((each) => each !== "down" && each !== "recovering"),
-    reason: "who listens gets it",
+    reason: "a listening server receives the datagram",
   },
   {
     kinds: ["flip", "held", "retransmit", "reset", "halve"],
     never: ["down", "recovering"],
-    reason: "no connection to a server lives before it listens",
+    reason: "a server has no connections before it listens",
   },
   {
     kinds: ["crash_weak", "crash_ordered", "crash_kept", "mass_crash", "pause", "restart", "stall"],
@@ -60,37 +62,39 @@ const NEEDS: readonly Need[] = [
       "disk_copied",
     ],
     never: [],
-    reason: "a machine has them whether its process runs or not",
+    reason: "these faults affect the host, whether or not its process is running",
   },
   {
     kinds: ["rot", "edit", "remove", "put"],
     never: ["committing"],
-    reason: "between the last look at a stage and its exchange nobody could see it",
+    reason: "a change between the verification of a stage and the atomic switch is undetectable",
   },
   {
     kinds: ["join", "rejoin", "clone", "machine"],
     never: PHASES.filter((each) => each !== "down"),
-    reason: "it is not there before",
+    reason: "the server is not running before this event",
   },
   {
     kinds: ["hang", "freeze", ...FAILING_CODES],
     never: ["down", "idle"],
-    reason: "only a request of the disk makes calls",
+    reason: "file-system calls occur only during a disk request",
   },
   {
     kinds: ["keep", "reload", "keys", "space", "speak", "secure"],
     never: [],
-    reason: "an operator or the rest of the machine does it at any time",
+    reason: "an operator or another process can do this at any time",
   },
-  { kinds: ["deceive"], never: [], reason: "another computer sends datagrams whatever the server does" },
-  { kinds: ["upload"], never: ["down", "recovering"], reason: "a client reaches only who listens" },
+  { kinds: ["deceive"], never: [], reason: "an attacker can send datagrams in any phase" },
+  { kinds: ["upload"], never: ["down", "recovering"], reason: "a client can only reach a listening server" },
 ];
 
 export const FAULT_NAMES: readonly string[] = NEEDS.flatMap(({ kinds }) => kinds).toSorted((a, b) =>
   a < b ? -1 : 1,
 );
 
-/** A cell is `kind phase`: every one that can be. */
+/**
+ * All possible combinations of fault and phase (the cells of the coverage table), as strings of the form `kind phase`.
+ */
 export const CELLS: readonly string[] = FAULT_NAMES.flatMap((kind) =>
   PHASES.filter((phase) => canMeet(kind, phase)).map((phase) => `${kind} ${phase}`),
 );

@@ -1,4 +1,7 @@
-/** The verbs of what a server lives through while it runs: its operator changes its files, and its disk fills up. `operator.ts` does them. */
+/**
+ * Script verbs for routine events in a server's life, such as configuration changes and a disk filling up.
+ * `operator.ts` implements them.
+ */
 import { SECURITY_MODES } from "../../kernel/security.ts";
 import {
   checked,
@@ -28,18 +31,18 @@ import {
 } from "./parse-words.ts";
 import { CLEAN_RULES } from "./retention-rules.ts";
 
-/** Where files are: those of images and stages, or those of the database. */
+/** The two disks of a server: `images` holds images and stages, and `indexes` holds the database. */
 export const PLACES = ["images", "indexes"] as const;
 export type Place = (typeof PLACES)[number];
 
-/** `known` and `second` may write wherever nothing says otherwise, `stranger` nowhere. */
+/** The signing keys of clients. By default, `known` and `second` may upload everywhere, and `stranger` nowhere. */
 export const SIGNING_KEYS = ["known", "second", "stranger"] as const;
 export type SigningKey = (typeof SIGNING_KEYS)[number];
 
-/** What becomes of a key: a number is the time of its end, in microseconds of the run. */
+/** The validity of a key. A number is its expiry time, in microseconds since the start of the run. */
 export type KeyTerm = "yes" | "no" | "retired" | number;
 
-/** To the address of that server, to one of IPv6 as well, or to none. */
+/** How a host name resolves: to the server's address, to an IPv6 address as well, or to nothing. */
 const LEADS = ["one", "both", "none"] as const;
 export type Leads = (typeof LEADS)[number];
 
@@ -47,7 +50,7 @@ export const host = word("host", HOST, "a host");
 export const hostOrAll = word("host", PATTERN, "a host");
 export const place = word("place", oneOf(PLACES), "a location");
 export const lasting = needed("for as lasting", TIME);
-/** Of a directory; null: as it is, or as at all other servers. */
+/** Options that override a directory's configuration. Null keeps the current value, or the cluster's default. */
 export const append = usual("append", YES_NO, null);
 export const levels = usual("levels", whole(1, 16), null);
 export const clean = usual("clean", or(CLEAN_RULES, "no", "no"), null);

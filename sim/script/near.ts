@@ -1,6 +1,9 @@
-/** Whether one word may be a slip for another. */
+/** Detects likely typos, for "did you mean" suggestions. */
 
-/** They are equal but for one letter that is missing, added or changed, or two that are swapped. */
+/**
+ * Returns true if the words differ by at most one inserted, deleted or changed letter, or by two adjacent letters being
+ * swapped.
+ */
 export function isNear(a: string, b: string): boolean {
   let at = 0;
   while (at < a.length && a[at] === b[at]) at += 1;

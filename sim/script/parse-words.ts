@@ -1,11 +1,11 @@
-/** The words of a script's line, and what single words mean: numbers, times, hosts, paths. */
+/** Splits a script line into words, and defines parsers for single words such as numbers, times, hosts and paths. */
 import type { Share } from "../network/network.ts";
 import { printTime } from "./print-time.ts";
 
-/** A line that is not understood, with the reason. */
+/** A syntax error in a script line. */
 export class Trouble extends Error {}
 
-/** The words of one line, in order; options `name=value` are taken by name. */
+/** A cursor over the words of one line. Positional words are consumed in order, and `name=value` options by name. */
 export class Words {
   private readonly words: string[];
   private readonly options = new Map<string, string>();
@@ -22,7 +22,7 @@ export class Words {
     return this.words.shift() ?? fail(`${what} is missing`);
   }
 
-  /** Takes these options out of the line, so that the other words follow each other. */
+  /** Extracts the named options from the line, so that only the other words remain to be consumed in order. */
   setAside(names: readonly string[]): void {
     for (const name of names) {
       const at = this.words.findIndex((word) => word.startsWith(`${name}=`));
@@ -31,7 +31,7 @@ export class Words {
     }
   }
 
-  /** Of those that were set aside. */
+  /** Returns the value of an option that `setAside` has extracted. */
   option(name: string): string | undefined {
     return this.options.get(name);
   }
@@ -40,7 +40,7 @@ export class Words {
     return shape.test(this.words[0] ?? "");
   }
 
-  /** The next word, if it looks like this. */
+  /** Consumes and returns the next word if it matches the pattern. */
   ifNext(shape: RegExp): string | undefined {
     return this.isNext(shape) ? this.words.shift() : undefined;
   }
@@ -59,7 +59,7 @@ export function fail(what: string): never {
   throw new Trouble(what);
 }
 
-/** A kind of word: how the help shows it, how it is read, and how it is printed. */
+/** The parser, printer and help text for one type of word. */
 export type Word<T> = {
   readonly shown: string;
   readonly parse: (word: string) => T;
@@ -79,7 +79,7 @@ export function whole(least: number, most: number): Word<number> {
     const value = Number(word);
     if (!/^-?\d+$/.test(word) || value < least || value > most)
       fail(`${word} is not a whole number from ${least} to ${most}`);
-    return value === 0 ? 0 : value; // never -0
+    return value === 0 ? 0 : value; // Normalise -0 to 0.
   };
   return { shown: "N", parse, print: String };
 }
@@ -90,7 +90,7 @@ export function oneOf<const T extends string>(known: readonly T[], shown = known
   return { shown, parse, print: String };
 }
 
-/** One of two words, for true and for false. */
+/** Defines a boolean that is written as one of two words. */
 export function either(on: string, off: string): Word<boolean> {
   const { shown, parse } = oneOf([on, off]);
   return { shown, parse: (word) => parse(word) === on, print: (is) => (is ? on : off) };
@@ -108,7 +108,7 @@ export function listOf<T>(of: Word<T>, between = ","): Word<readonly T[]> {
   };
 }
 
-/** A word of its own for one value, beside all others. */
+/** Extends a word type with the keyword `text`, which stands for `value`. */
 export function or<T, const Value>(of: Word<T>, text: string, value: Value): Word<T | Value> {
   return {
     shown: `${of.shown}|${text}`,
@@ -117,12 +117,12 @@ export function or<T, const Value>(of: Word<T>, text: string, value: Value): Wor
   };
 }
 
-/** A list that is `text` when it is empty. */
+/** Extends a list type with the keyword `text`, which stands for the empty list. */
 export function orEmpty<T>(of: Word<readonly T[]>, text: string): Word<readonly T[]> {
   return { ...or(of, text, []), print: (values) => (values.length === 0 ? text : of.print(values)) };
 }
 
-/** Fewer values than `of` has: `wrong` returns the reason for a refusal. */
+/** Restricts a word type. `wrong` returns an error message, or null if the value is valid. */
 export function narrowed<T>(of: Word<T>, wrong: (value: T, word: string) => string | null): Word<T> {
   const parse = (word: string): T => {
     const value = of.parse(word);
@@ -138,7 +138,7 @@ export const HOSTS = listOf(HOST);
 export const PATTERN: Word<string> = or(HOST, "*", "*");
 export const PATH = shaped("PATH", /^(\/[\wäöü.-]+)+$/, "path like /site/current");
 
-/** Microseconds. */
+/** A time such as `5ms` or `2s`, parsed into microseconds. */
 export const TIME: Word<number> = {
   shown: "TIME",
   parse: (word) => parseTime(word) ?? fail(`${word} is not a time like 5ms or 2s`),
@@ -182,7 +182,7 @@ const UNITS: ReadonlyMap<string, number> = new Map([
   ["s", 1_000_000],
 ]);
 
-/** `5ms` or `2s` in microseconds; null for what is none. */
+/** Parses a time such as `5ms` or `2s` into microseconds. Returns null if the word is not a time. */
 export function parseTime(word: string): number | null {
   const [, digits = "", unit = ""] = /^(\d{1,12})(us|ms|s)$/.exec(word) ?? [];
   const micros = Number(digits) * (UNITS.get(unit) ?? 1);

@@ -1,4 +1,4 @@
-/** The text of a script, understood or refused with the line and the reason. */
+/** Parses the text of a script. An invalid script yields the line number and the reason. */
 import { fail, TIME, Trouble, whole, Words } from "./parse-words.ts";
 import { CLUSTER, DEFAULT_CLUSTER, type Line, parseVerb, type Script, VERBS } from "./script.ts";
 
@@ -11,7 +11,7 @@ export function parseScript(text: string): ParsedScript {
   let cluster = DEFAULT_CLUSTER;
   const lines: Line[] = [];
   const rows = text.split("\n");
-  // `npm run` without `--silent` prints two lines with `>` before the output of a command.
+  // Skip the lines starting with `>` that `npm run` prints before a command's output, unless `--silent` is used.
   const first = rows.findIndex((each) => each.trim() !== "" && !each.startsWith("> "));
   for (const [at, each] of rows.entries()) {
     if (at < first) continue;

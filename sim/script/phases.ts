@@ -1,21 +1,21 @@
 /**
- * What a server is about, in the protocol's own steps. It may be about several at once: one image is committed while
- * another is fetched, and a fault then meets both.
+ * The phases of a server, which scripts use to time faults. A server can be in several phases at once, for example
+ * committing one image while it fetches another. A fault then counts for all of them.
  *
- *   down          no process runs
- *   recovering    the disk is looked through, before anything else
- *   connecting    a connection is being opened to a peer
- *   reconciling   a peer was asked for the listing of a base directory
- *   promising     a promise, or new signatures, become durable (U3)
- *   indexing      an index is stored or loaded (U4)
- *   preparing     the server makes a stage, and moves or links the files that it has into it (U5, U6)
- *   fetching      a download runs (U7)
- *   committing    a stage becomes the image (U8 to U14)
- *   cleaning      the displaced tree, or what was given up, is deleted, or trimmed as a spare (U15)
- *   removing      an image that is not kept any more goes (RM1 to RM4)
- *   collecting    indexes that nothing needs are looked for, and go
- *   serving       blocks and indexes are read for others
- *   idle          none of these, and nothing else to do for its disk
+ *   down          no process is running
+ *   recovering    the server scans its disk at start-up
+ *   connecting    it is opening a connection to a peer
+ *   reconciling   it is waiting for a peer's listing of a base directory
+ *   promising     it is durably writing an upload record or new signatures
+ *   indexing      it is storing or loading an index
+ *   preparing     it is creating a stage, and moving or linking local files into it
+ *   fetching      it is downloading blocks
+ *   committing    it is finalising a stage, switching to it and recording the commit
+ *   cleaning      it is deleting a replaced tree or an aborted stage, or trimming a spare tree
+ *   removing      it is removing an image that auto-clean no longer keeps
+ *   collecting    it is finding and deleting unreferenced indexes
+ *   serving       it is reading blocks or indexes for other hosts
+ *   idle          none of the above applies, and no disk request is pending
  */
 import type { RequestKind } from "../../kernel/storage/request.ts";
 
@@ -37,12 +37,12 @@ export const PHASES = [
 ] as const;
 export type Phase = (typeof PHASES)[number];
 
-/** What can be seen of a server from outside. */
+/** The externally observable activity of a server, from which its phases are derived. */
 export type Activity = {
   readonly down: boolean;
-  /** Its process runs and does not listen yet. */
+  /** True if the process is running but not yet listening. */
   readonly starting: boolean;
-  /** Kinds of what its disk has to do. */
+  /** The kinds of all running and queued disk requests. */
   readonly requests: ReadonlySet<RequestKind>;
   readonly connecting: boolean;
   readonly reconciling: boolean;
@@ -63,7 +63,7 @@ const REQUESTS_OF: { readonly [Each in Phase]?: readonly RequestKind[] } = {
 };
 const PHASE_OF = new Map(PHASES.flatMap((phase) => (REQUESTS_OF[phase] ?? []).map((kind) => [kind, phase])));
 
-/** The phase that a request of the disk is a part of, if it is of one. */
+/** Returns the phase to which a kind of disk request belongs, or null if there is none. */
 export function phaseOfRequest(kind: RequestKind): Phase | null {
   return PHASE_OF.get(kind) ?? null;
 }
@@ -77,7 +77,7 @@ export function phasesOf({
   fetching,
 }: Activity): ReadonlySet<Phase> {
   if (down) return new Set(["down"]);
-  if (starting) return new Set(["recovering"]); // what it was about before is over
+  if (starting) return new Set(["recovering"]); // A starting server is in no other phase.
   const phases = new Set<Phase>();
   for (const kind of requests) {
     const phase = phaseOfRequest(kind);

@@ -1,13 +1,13 @@
-/** The rules of a directory with auto-clean, as a script has them. */
+/** The script notation for a directory's auto-clean rules. */
 import { fail, TIME, whole, type Word } from "./parse-words.ts";
 
 export type CleanRules = {
-  /** The newest images, of which so many stay. */
+  /** Number of newest images that are always kept. */
   readonly min: number;
-  /** Of those that are not older than `recent` microseconds, so many stay. */
+  /** Maximum number of images that are kept because they are at most `recent` microseconds old. */
   readonly max: number;
   readonly recent: number;
-  /** There is a keep list; what it names stays. */
+  /** True if the directory has a keep list. Images on that list are never removed. */
   readonly list: boolean;
 };
 

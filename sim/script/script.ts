@@ -1,9 +1,13 @@
 /**
- * A script is a cluster, and what is done to it and when: what a plan draws, a property generates, shrinking edits and
- * a person reads. Its text is one line a thing; `printScript` and `parseScript` undo each other.
+ * The script language. A script describes a cluster and a list of timed actions, one per line. Scenario generators and
+ * property tests produce scripts, the shrinker edits them, and people read them. `printScript` and `parseScript` are
+ * inverses.
  *
- * Each verb stands once, in the tables below: its type, printer, parser and help (`npm run sim -- verbs`) follow from there.
- * `run/faults.ts` does what it says. Times are whole microseconds.
+ * Each verb is declared once, in the tables below, from which its type, parser, printer and help
+ * (`npm run sim -- verbs`) are derived. `run/faults.ts` implements the verbs. Times are whole microseconds.
+ *
+ * The field names of scripts and verbs are visible to user-defined protocols (`--cast`), so they must not change. In
+ * these names, "deed" means an action.
  */
 import type { FsCall, FsCode } from "../../kernel/storage/call.ts";
 import { FEATURES, type Features } from "../../kernel/features/feature.ts";
@@ -70,9 +74,9 @@ export type Script = { readonly seed: number; readonly cluster: Cluster; readonl
 export type Cluster = MembersOf<typeof CLUSTER>;
 export type Line = { readonly at: number; readonly verb: Verb };
 
-/** `run`: nothing is done, and so long the faults last at least. */
+/** The verb of a script line. `run` does nothing, but keeps faults active at least until its time. */
 export type Verb = VerbsOf<typeof VERBS> | { readonly kind: "run" };
-/** What is done at once. */
+/** An action that takes effect immediately, unlike `when` and `config`. */
 export type Deed = VerbsOf<typeof DEEDS>;
 export type UploadVerb = Extract<Deed, { kind: "upload" }>;
 export type ReadVerb = Extract<Deed, { kind: "read" }>;
@@ -80,7 +84,10 @@ export type ConfigVerb = Extract<Verb, { kind: "config" }>;
 export type WhenVerb = Extract<Verb, { kind: "when" }>;
 export type LinkFields = Omit<Extract<Deed, { kind: "link" }>, "kind" | "from" | "to">;
 
-/** `hooking`: a command of the operator runs. `held`: a version is complete, and waits for its check or for other servers. */
+/**
+ * The phases that `when` accepts. In `hooking`, a hook is running. In `held`, a complete version awaits its check hook
+ * or other servers.
+ */
 export const WHEN_PHASES = [...PHASES, "running", "hooking", "held"] as const;
 export type WhenPhase = (typeof WHEN_PHASES)[number];
 
@@ -88,11 +95,11 @@ export const DEFAULT_BYTES = 20_000;
 export const DEFAULT_DEADLINE = 30 * SECOND;
 export const NODES_MAX = 10_000;
 
-/** What a server that lies does, each in `adversary.ts`. */
+/** The ways in which a Byzantine server can misbehave. `adversary.ts` implements them. */
 export const LIES = ["blocks", "index", "gossip", "replay", "slow", "silent", "equivocate"] as const;
 export type Lie = (typeof LIES)[number];
 
-/** Calls that a script may let fail, and with what. */
+/** The file-system calls that the `fail` verb can target, followed by the error codes that it can inject. */
 export const FAILING_CALLS = [
   "create_file",
   "open_file",
@@ -243,7 +250,7 @@ const wanted: Piece<{
     }),
 };
 
-/** The rest of the line: `to n1 n2`. */
+/** Defines a trailing list of servers after a keyword, such as `to n1 n2`. */
 function serversAfter<const Key extends string>(
   key: Key,
   purpose: string,
@@ -433,7 +440,10 @@ type Trigger = {
   deed: Deed;
 };
 
-/** These words stand in their order, since verbs have options of the same names. */
+/**
+ * The trigger and action of a `when` line. These options are positional, because the action may have options with the
+ * same names.
+ */
 const trigger: Piece<Trigger> = {
   shown: "[nth=N] [call=CALL:N] [+TIME] VERB ...",
   about: "the nth time the phase is entered from now, after the Nth such disk call in it, plus this delay",
@@ -526,12 +536,12 @@ export const CLUSTER = form(
 
 export const DEFAULT_CLUSTER: Cluster = { nodes: 3, levels: 1, append: false, disk: "weak" };
 
-/** What a line does in the end, whenever that is. */
+/** Returns the action of a line: the triggered action for `when`, and otherwise the verb itself. */
 export function deedOf(verb: Verb): Exclude<Verb, WhenVerb> {
   return verb.kind === "when" ? verb.deed : verb;
 }
 
-/** The next verb of a line, out of this table. */
+/** Parses the next verb and its arguments, using the grammars in `table`. */
 export function parseVerb(words: Words, table: Readonly<Record<string, Form<object>>>): Verb {
   const kind = words.take("a verb");
   const found = Object.hasOwn(table, kind) ? table[kind] : undefined;
@@ -558,7 +568,7 @@ export function printVerb(verb: Verb): string {
     : [verb.kind, ...(VERBS[verb.kind] as Form<object>).print(verb)].join(" ");
 }
 
-/** In whole milliseconds, as a story has it. */
+/** Formats a time rounded to whole milliseconds, as causal traces show it. */
 export function printAt(micros: number): string {
   return printTime(Math.round(micros / 1000) * 1000);
 }

@@ -1,6 +1,6 @@
 /**
- * Everything that a power cut may leave of a disk just now: each change of names that is not synced is there or not, and
- * each file that is not shows nothing of its new bytes, some of its writes, zeros where they will be, or all.
+ * Enumerates the disk states that a power cut could leave at this moment. Each unsynced directory change is either kept
+ * or lost. Each unsynced file has none of its new data, some of its writes, zeros in place of them, or all of them.
  */
 import { below as belowOf, keyed } from "../../kernel/prng.ts";
 import type { CrashModel, DiskImage, SimDisk } from "../disk/disk.ts";
@@ -9,14 +9,15 @@ import { byteString } from "../../kernel/text.ts";
 import { type FileBytes, resized, wholeOf } from "../disk/file-bytes.ts";
 import { createRollingHash } from "../digest/rolling-hash.ts";
 
-/** Up to so many changes all subsets are tried. */
+/** Maximum number of unsynced changes for which every subset is tried. */
 export const EXHAUSTIVE_MAX = 12;
-/** Of more, so many by chance. */
+/** Number of random crash states to try when more than `EXHAUSTIVE_MAX` changes are unsynced. */
 const SAMPLES = 4_096;
 
 /**
- * In the order of a walk over all choices; the first keeps what it can, and the last loses it.
- * @param draws  only so many, by chance
+ * Yields the possible crash states in depth-first order of the choices. The first keeps the unsynced changes, and the
+ * last loses them.
+ * @param draws if set, yields only this many random states
  */
 export function* everyCut(
   disk: SimDisk,
@@ -58,7 +59,7 @@ function settle(node: FileNode, below: Below): FileNode {
   return settledAs(node, bytes, mode !== durableMode && below(2) === 0 ? mode : durableMode);
 }
 
-/** Equal for disks on which everything is equal, also which names are of one file. */
+/** Returns a hash that is equal for identical disk states, including which names are hard links to the same file. */
 export function keyOf(image: DiskImage): string {
   const hash = createRollingHash();
   const files = new Map<number, number>();
@@ -78,7 +79,7 @@ export function keyOf(image: DiskImage): string {
   return hash.digest();
 }
 
-/** Thousands of cuts leave the same content. */
+/** Caches file digests, because thousands of crash states share the same file contents. */
 const digests = new WeakMap<FileBytes, string>();
 
 function digestOf(bytes: FileBytes): string {

@@ -1,9 +1,12 @@
 /**
- * Bugs that the sweep has to find: each sync left out, and each two steps of an order in the other one. A bug is a place
- * in a program; some story has to be the worse for it, not each that comes by. Without a cause a sync has no business
- * to be there.
+ * Mutation testing for the crash-point sweep: omits each sync, and swaps each pair of ordered steps. The sweep must
+ * detect every such mutant, which shows that each sync and each ordering is necessary.
  *
- * Two changes with no sync between them are in no order: a cut may leave either, and the sweep tries both.
+ * A mutant identifies a step of a storage routine. It counts as found if at least one scenario fails with it, even if
+ * others that run the step pass.
+ *
+ * Two changes with no sync between them are unordered. They need no mutant, because the sweep already tries losing
+ * either one.
  */
 import type { FsCall, FsValue } from "../../kernel/storage/call.ts";
 import type { Story } from "./stories.ts";
@@ -12,18 +15,18 @@ import { changes, type Fault, type SweepOptions, sweepStory } from "./sweep.ts";
 
 export type Planted = {
   readonly story: string;
-  /** What is done to which step: the same for all stories and requests that come by. */
+  /** Describes the mutation and the step. It is the same in every scenario and request that runs that step. */
   readonly bug: string;
-  /** By what it was found; null when nothing in the story is the worse for it. */
+  /** The violation that exposed the mutant, or null if this scenario passes with it. */
   readonly found: string | null;
 };
 
-/** A call that changes something. */
+/** A file-system call that modifies or syncs the disk. Kind `shows` is a rename or unlink that readers can see. */
 type Step = {
   readonly request: string;
   readonly text: string;
   readonly kind: "sync" | "shows" | "other";
-  /** What is synced, or where something changes. */
+  /** The path that is synced, or the directory that is modified. */
   readonly place: string;
 };
 
@@ -31,7 +34,9 @@ const TEMPORARY = ".tmp.";
 
 type Bug = { readonly name: string; readonly at: number; readonly fault: Fault };
 
-/** By bug the first story that finds it, and what is wrong there; null where no story does. `tell` hears of each try. */
+/**
+ * Maps each mutant to the first scenario and violation that exposes it, or to null. Calls `tell` after each attempt.
+ */
 export function findBugs(
   stories: readonly Story[],
   tell: (planted: Planted) => void = () => undefined,
@@ -66,14 +71,14 @@ function* bugsOf(steps: readonly Step[]): Generator<Bug> {
   }
 }
 
-/** One makes visible what the other makes last, or what it has made last. */
+/** Returns true if the order of two steps matters: one is a sync, and the other is a visible change. */
 function isOrdered(first: Step["kind"], second: Step["kind"]): boolean {
   return first !== second && first !== "other" && second !== "other";
 }
 
 type Part = { readonly request: string; readonly text: string; readonly calls: readonly number[] };
 
-/** What becomes visible in a directory until its next sync, with that. */
+/** Groups the visible changes with the sync of their directory that makes them durable. */
 function partsOf(steps: readonly Step[]): readonly Part[] {
   const parts: Part[] = [];
   let calls: number[] = [];
@@ -89,7 +94,7 @@ function partsOf(steps: readonly Step[]): readonly Part[] {
   return parts;
 }
 
-/** This change is not done, and is said to be. */
+/** Returns a fault that skips the nth modifying call but reports success. */
 function without(nth: number): Fault {
   return (disk) => {
     let count = 0;
@@ -99,7 +104,10 @@ function without(nth: number): Fault {
   };
 }
 
-/** Of the changes, these are done after another one; closing what they are about waits for them. */
+/**
+ * Returns a fault that delays the given modifying calls until after call `until`. It also delays `close`, to keep their
+ * handles valid.
+ */
 function late(calls: readonly number[], until: number): Fault {
   return (disk) => {
     const held: FsCall[] = [];
@@ -119,7 +127,7 @@ function late(calls: readonly number[], until: number): Fault {
   };
 }
 
-/** Every call of a story that changes something, or tries to, in order. */
+/** Runs a scenario and returns, in order, every call that modifies the disk or attempts to. */
 function stepsOf(story: Story): readonly Step[] {
   const { disk, requests } = story.begin("weak");
   const steps: Step[] = [];
@@ -150,7 +158,10 @@ const OPENS: ReadonlySet<FsCall["call"]> = new Set([
   "create_file",
 ]);
 
-/** A sync by its place and the last change there, which it makes last; anything else by its names. */
+/**
+ * Describes a call. A sync is identified by its path and the last change that it makes durable, and any other call by
+ * its file names.
+ */
 function describe(
   call: FsCall,
   places: ReadonlyMap<FsValue, string>,
@@ -170,7 +181,7 @@ function describe(
 }
 const SHOWS: ReadonlySet<FsCall["call"]> = new Set(["rename", "unlink"]);
 
-/** Without what differs from story to story: tags of stages, and ids of images. */
+/** Removes the parts of a file name that differ between scenarios: stage tags and image IDs. */
 function plain(name: string): string {
   return name
     .replace(/^(\.tmp\..+)\.\w+$/, "$1")

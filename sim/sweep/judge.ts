@@ -1,6 +1,6 @@
 /**
- * What must be true of a disk that a power cut has left, and still after a start: judged by a walk of its trees and by
- * what was answered before the cut.
+ * The invariants of a disk after a power cut, both before and after recovery. They compare the disk's contents with the
+ * results that were acknowledged before the cut. Each check returns a description of the violation, or null.
  */
 import { INDEX_SUFFIX } from "../../kernel/storage/names.ts";
 import type { FoundImage, Inventory, LastRun } from "../../kernel/storage/request.ts";
@@ -24,11 +24,15 @@ import {
   valueOf,
 } from "./uploads.ts";
 
-/** What was answered before the cut: by the request itself, or by a start that has found it. */
+/**
+ * The results that were acknowledged before the power cut, by the request itself or by a recovery that found them on
+ * disk.
+ */
 export type Answered = {
+  /** The upload record was acknowledged as durable. */
   readonly promised: boolean;
   readonly done: boolean;
-  /** A start of the story has ended. */
+  /** A recovery has completed within the scenario. */
   readonly started: boolean;
 };
 
@@ -36,7 +40,7 @@ export function insideOf(path: string): string {
   return path.slice("/key/".length);
 }
 
-/** Before anything runs. */
+/** Checks the disk exactly as the power cut left it, before any recovery. */
 export function judgeLeft(disk: SimDisk, plot: Plot, { done }: Answered): string | null {
   const allowed = done ? [plot.after] : [plot.before ?? plot.foreign, plot.after];
   if (!allowed.some((each) => shows(disk, PATH, each))) return "the path holds a mixed tree, or nothing";
@@ -54,8 +58,9 @@ export function judgeLeft(disk: SimDisk, plot: Plot, { done }: Answered): string
 }
 
 /**
- * A server of another version may be the next to run here. 0.6.12 takes a promise back; and what it publishes must not go
- * because an older removal still seems to be on its way.
+ * Returns true if the disk still has the upload record or an in-progress removal. An acknowledged change must not
+ * depend on our recovery, because a different version may start next. 0.6.12 discards a pending upload, and an image
+ * that it publishes must not be deleted because an older removal still appears to be in progress.
  */
 function isUnfinished(disk: SimDisk, { after }: Plot): boolean {
   if (after !== null) return disk.subtree(DB, `signatures${PATH}.new.state`) !== null;
@@ -65,7 +70,7 @@ function isUnfinished(disk: SimDisk, { after }: Plot): boolean {
 
 const CBOR_FALSE = "\u00f4";
 
-/** An index is absent or whole for every reader. */
+/** Returns the path of a partially written index file, or null. An index must be either absent or complete. */
 function tornIndex(disk: SimDisk): string | null {
   for (const [path, entry] of disk.tree(DB)) {
     const sealed = SEALED.find(({ index }) => path.endsWith(`/${index.image}${INDEX_SUFFIX}`));
@@ -74,12 +79,16 @@ function tornIndex(disk: SimDisk): string | null {
   return null;
 }
 
-/** The first start after it, another one, and the end of what was promised. */
+/**
+ * Checks the first recovery, then that a second recovery changes nothing, and finally that a pending upload can
+ * complete.
+ */
 export function judgeStarts(disk: SimDisk, plot: Plot, answered: Answered): string | null {
   const { before, after, beside } = plot;
   const first = started(disk, "t1");
   const { found, problems, unread, wasClean, ranUntil } = first;
-  // A story is cut: where it began with the mark of an orderly end, its own start has taken that away.
+  // Any recovery within the scenario has removed the clean-shutdown marker, so the marker must not reappear after the
+  // power cut.
   if (answered.started && wasClean) return "recovery mistook a power cut for a clean shutdown";
   if (plot.ranUntil !== ranUntil) return "the end time of the last run is lost";
   const told = [...(plot.isDamaged && !answered.started ? [] : problems), ...unread.map(({ what }) => what)];
@@ -122,7 +131,7 @@ export function judgeStarts(disk: SimDisk, plot: Plot, answered: Answered): stri
   return keepPromise(disk, own);
 }
 
-/** Ends the upload that a start has found promised, if there is one. */
+/** Completes the pending upload that recovery found, if there is one. Returns an error message if that fails. */
 export function keepPromise(disk: SimDisk, own: FoundImage | undefined): string | null {
   const promised = own?.promised;
   const sealed = SEALED.find(({ index }) => index.image === promised?.state.image);
@@ -140,7 +149,9 @@ export function started(disk: SimDisk, tag: string): LastRun & Inventory {
   return { ...last, found, kept, problems: [...last.problems, ...problems], unread, complete };
 }
 
-/** The promise loses to what is here, and the server that starts drops it. */
+/**
+ * Returns true if the pending upload is older than the committed image, in which case a starting server discards it.
+ */
 function isOlder(promised: State, committed: State | null | undefined): boolean {
   return (promised.signatures[0]?.timestamp ?? 0) < (committed?.signatures[0]?.timestamp ?? 0);
 }
@@ -179,7 +190,7 @@ function judgeRemoval(own: FoundImage | undefined, before: Sealed | null, { done
   return own?.floor?.image === before?.index.image ? null : "an image was removed without a tombstone";
 }
 
-/** Null: nothing. */
+/** Returns true if `path` contains exactly the given image, or does not exist if `sealed` is null. */
 export function shows(disk: SimDisk, path: string, sealed: Sealed | null): boolean {
   const subtree = disk.subtree(IMAGES, insideOf(path));
   return subtree === null || sealed === null ? subtree === sealed : isTree(subtree, sealed);

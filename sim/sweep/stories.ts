@@ -1,7 +1,10 @@
 /**
- * What is cut: the requests of one upload, replace, append, removal, collection of indexes or start, and of what else makes
- * something last, on a disk where another image stands beside. A story says what it has promised by then, and what may be
- * seen.
+ * The scenarios of the crash-point sweep. Each is the sequence of disk requests for one durable operation: an upload,
+ * replace, append, removal, index collection, recovery and so on. Most run next to a second image, which must stay
+ * intact.
+ *
+ * A scenario also declares its expectations: the results that were already acknowledged, and the images that may be
+ * visible.
  */
 import type { UnixMs } from "../../kernel/ids.ts";
 import type { Descent, Heritage, Present, Spare } from "../../kernel/storage/descent.ts";
@@ -43,36 +46,41 @@ import {
   startOf,
 } from "./uploads.ts";
 
-/** What there is, and what it becomes; null for nothing. */
+/**
+ * A scenario's expectations: the image at the path `before` and `after` it, and the neighbouring image (`beside`). Null
+ * means no image.
+ */
 export type Plot = {
   readonly beside: Sealed | null;
   readonly before: Sealed | null;
   readonly after: Sealed | null;
-  /** Something was promised before the story begins. */
+  /** True if the upload record was acknowledged before the scenario starts. */
   readonly promised: boolean;
-  /** What was promised until then, where the story promises something else; null for nothing. */
+  /** The earlier pending upload that this scenario replaces, or null if there is none. */
   readonly displaced: Sealed | null;
-  /** What the clock showed when the run before ended; null where that is not known. */
+  /** The wall-clock time at which the previous process stopped, or null if it is unknown. */
   readonly ranUntil: UnixMs | null;
-  /** What the records were when the run before ended in order; null when it did not. */
+  /** The contents of the state files at the previous clean shutdown, or null if the shutdown was not clean. */
   readonly marked: string | null;
-  /** A file of the database is damaged: the first start has told it when it ends, and no other tells it again. */
+  /** True if a database file is corrupted. The first recovery that completes reports it, and later ones must not. */
   readonly isDamaged: boolean;
-  /** When it is done, the image at its path has a signature of this time. */
+  /** The minimum signature timestamp that the image must have once the scenario completes. */
   readonly signed: number;
-  /** What a client brings home, to `HOME`. */
+  /** The image that a client downloads into `HOME`. */
   readonly copied: Sealed | null;
-  /** A version that was kept: a start that finds its record finds all of it. */
+  /** A retained version. If recovery finds its record, its tree must be complete. */
   readonly kept: Sealed | null;
-  /** A tree at the path that has no state: it is never lost, and in the end it is kept beside the image. */
+  /**
+   * A tree at the path that has no state file. It must never be lost, and is moved aside when the image is committed.
+   */
   readonly foreign: Sealed | null;
 };
 
 export type Story = {
   readonly name: string;
-  /** More files than all subsets are tried of. */
+  /** True if the scenario has too many files to try every crash state. It then runs only with `--full` or by name. */
   readonly isLarge?: boolean;
-  /** A new disk, and on it what the story begins with. */
+  /** Creates a new disk with the scenario's initial contents. */
   begin(how: CrashModel): {
     readonly disk: SimDisk;
     readonly plot: Plot;
@@ -93,7 +101,7 @@ const NEXT: Upload = {
   ],
 };
 
-/** All of it becomes durable, as after a long while. */
+/** Performs the given uploads, then makes the whole disk durable, as if a long time had passed. */
 function settle(disk: SimDisk, ...uploads: readonly Upload[]): void {
   for (const each of uploads) runAll(disk, upload(each));
   disk.restore(disk.snapshot());
@@ -115,11 +123,11 @@ function* collection(): Requests {
   yield { kind: "list_index_folders" };
   yield { kind: "list_indexes", folder: image.slice(0, 2) };
   yield { kind: "drop_index", image };
-  // It is needed again: a drop that comes back late must not take it.
+  // Upload the dropped image again. A deletion that becomes durable late must not remove the new index.
   yield* upload(NEXT);
 }
 
-/** A server ends in order, and all of it is durable. */
+/** Simulates a clean shutdown, and makes the whole disk durable. */
 function stopped(disk: SimDisk): Pick<Plot, "ranUntil" | "marked"> {
   perform(disk, { kind: "save_time", time: STOPPED_AT, listed: [] });
   perform(disk, { kind: "mark_clean" });
@@ -127,7 +135,10 @@ function stopped(disk: SimDisk): Pick<Plot, "ranUntil" | "marked"> {
   return { ranUntil: STOPPED_AT, marked: recordsOf(disk) };
 }
 
-/** The end of an upload of so many files that they are synced at once: all but the last one is durable. */
+/**
+ * Yields the end of an upload that is large enough to use a file-system-wide sync. All blocks but the last are already
+ * durable.
+ */
 function* endOf(disk: SimDisk, asked: Upload): Requests {
   const requests = upload(asked);
   let next = requests.next();
@@ -140,11 +151,12 @@ function* endOf(disk: SimDisk, asked: Upload): Requests {
   while (next.done !== true) next = requests.next(yield next.value);
 }
 
-/** Something newer was promised, and is taken back; or the image that is here is signed anew, later than that. */
+/** Aborts the pending upload of a newer image. */
 function* giveUp(): Requests {
   yield { kind: "abort", place: placeOf(PATH), stage: NEXT.stage };
 }
 
+/** Stores a newer signature for the committed image, which supersedes the pending upload. */
 function* signAgain(): Requests {
   const signatures = [{ timestamp: SIGNED_AGAIN, bytes: new Uint8Array(64).fill(2) }];
   const state = { image: OLD.index.image, signatures };
@@ -152,7 +164,7 @@ function* signAgain(): Requests {
 }
 const SIGNED_AGAIN = 9;
 
-/** A client brings an image home. */
+/** Downloads an image into a client's directory. */
 function* bringHome(): Requests {
   const { index } = OLD;
   const copy = { root: HOME, name: "app", stage: "c1" };
@@ -167,9 +179,10 @@ function* start(): Requests {
 }
 
 /**
- * Kills the process before a call of a story: no page is lost, and nothing more is synced.
- * @param isTime  `renames`: those of this request so far
- * @returns the requests that were begun; null when the story ends before that call
+ * Runs the requests, and kills the process before a chosen call. Unlike a power cut, this loses no cached data, and it
+ * syncs nothing.
+ * @param isTime selects the call; `renames` counts the renames of the current request so far
+ * @returns the kinds of the requests that were started, or null if they all finished before that call
  */
 export function killed(
   disk: SimDisk,
@@ -199,7 +212,7 @@ export function killed(
   }
 }
 
-/** States, promises and floors. */
+/** Returns the contents of all state files, upload records and floors as one string. */
 export function recordsOf(disk: SimDisk): string {
   const records = [...disk.tree(DB)].filter(([path]) => path.startsWith("signatures/"));
   return records
@@ -209,7 +222,7 @@ export function recordsOf(disk: SimDisk): string {
 
 const STOPPED_AT = 1_700_000_000_000 as UnixMs;
 
-/** An image beside another one, and nothing happens to either. */
+/** The default expectations: an image and its neighbour, neither of which changes. */
 const AT_REST: Plot = {
   beside: OTHER,
   before: OLD,
@@ -225,10 +238,10 @@ const AT_REST: Plot = {
   foreign: null,
 };
 
-/** The requests of a story, and where its plot is not `AT_REST`. */
+/** The requests of a scenario, and the expectations that differ from `AT_REST`. */
 type Told = Partial<Plot> & { readonly requests: () => Requests };
 
-/** @param uploads  on the disk before `tell` gets it */
+/** @param uploads the uploads that are already durable when `tell` receives the disk */
 function story(
   name: string,
   tell: (disk: SimDisk) => Told,
@@ -247,7 +260,7 @@ function story(
 
 const large = (each: Story): Story => ({ ...each, isLarge: true });
 
-/** A newer image is promised. */
+/** Leaves the disk with a durable pending upload of a newer image. */
 function promiseNext(disk: SimDisk): void {
   killed(disk, upload(NEXT), (kind) => kind === "commit");
   settle(disk);
@@ -263,7 +276,7 @@ function halfRemoved(disk: SimDisk): Told {
   return { after: null, requests: start };
 }
 
-/** A story that begins when B has replaced A, whose tree is to be the spare. */
+/** Defines a scenario that starts after image B has replaced A, whose tree is to become the spare tree. */
 function spareStory(name: string, tell: (disk: SimDisk, present: Present, spare: Spare) => Told): Story {
   const withSpare = (disk: SimDisk): Told => {
     const descents: Descent[] = [];
@@ -368,7 +381,7 @@ export const STORIES: readonly Story[] = [
   }),
   story("start in a commit", halfCommitted),
   story("start in a removal", halfRemoved),
-  // A disk that fails leaves a commit or a removal half done, and then the server may be stopped in order.
+  // A disk error can leave a commit or a removal half done, after which the server may still shut down cleanly.
   story("start after a stop in a commit", (disk) => ({ ...halfCommitted(disk), ...stopped(disk) })),
   story("start after a stop in a removal", (disk) => ({ ...halfRemoved(disk), ...stopped(disk) })),
   spareStory("kept version trimmed", (disk, present, spare) => {
@@ -381,7 +394,8 @@ export const STORIES: readonly Story[] = [
     settle(disk);
     return { after: C, requests: () => ofSpare(C, { present, spare: { ...spare, stamps } }) };
   }),
-  // A program has added a name in the unchanged folder of the old tree, and the changed file is damaged there.
+  // An application has added a file to the spare tree's unchanged directory, and the spare's copy of the changed file
+  // is corrupted.
   spareStory("made of a spoilt spare", (disk, present, spare) => {
     putLitter(disk, IMAGES, DB, 1);
     disk.damage(IMAGES, 0, () => 0, "rot", `group/.tmp.app.${spare.stage}/new/file`);
@@ -392,7 +406,7 @@ export const STORIES: readonly Story[] = [
     keepA(disk);
     return { kept: A, after: A, requests: () => ofSpare(A, { present, spare: null }, { kept: NEXT.stage }) };
   }),
-  // The tree has not been trimmed, and its record is still there.
+  // The spare tree has not been trimmed, and its record as a retained version still exists.
   spareStory("from A to B to A", (disk, present, spare) => {
     keepA(disk);
     return { kept: A, after: A, requests: () => ofSpare(A, { present, spare }) };

@@ -1,6 +1,9 @@
 /**
- * One story under one model of directories, cut before and after every call that changes something, and every sync: all
- * that a cut may leave is judged, once for each state that differs. Of these the starts are cut in the same way.
+ * The crash-point sweep: runs one scenario under one crash model, and cuts the power before and after every call that
+ * modifies or syncs the disk.
+ *
+ * Each distinct crash state is checked once. Recovery from that state is then swept in the same way, to cover a second
+ * power cut.
  */
 import type { FileSystem, FsCall, FsValue } from "../../kernel/storage/call.ts";
 import type { DiskRequest, FoundImage } from "../../kernel/storage/request.ts";
@@ -13,26 +16,33 @@ import { newDisk, PATH, perform, startOf, valueOf } from "./uploads.ts";
 export type Swept = {
   readonly story: string;
   readonly how: CrashModel;
-  /** Before and after each call that changes or syncs; and how many of these were cut at. */
+  /** Number of crash points, two per modifying call or sync. `covered` counts those that were actually tested. */
   readonly points: number;
   readonly covered: number;
-  /** What a cut may leave, all together, and those that differ in what is there or was promised. */
+  /**
+   * Number of crash states generated. `states` counts those that differ in disk contents or in acknowledged results.
+   */
   readonly subsets: number;
   readonly states: number;
-  /** States that show the result before it was answered: the start has to end the work. */
+  /**
+   * Number of states in which the result is visible but not yet acknowledged, so that recovery must finish the
+   * operation.
+   */
   readonly unanswered: number;
-  /** The same of cuts in the starts after a cut. */
+  /** The same counts for second power cuts, during recovery. */
   readonly again: { readonly points: number; readonly subsets: number; readonly states: number };
-  /** The first states that are not as they must be. */
+  /** Descriptions of the first few violations. */
   readonly wrong: readonly string[];
 };
 
 export type SweepOptions = {
-  /** A bug: it stands between the story and its disk. Then the first state that is wrong is enough. */
+  /**
+   * A mutant that intercepts the scenario's file-system calls. If it is set, the sweep stops at the first violation.
+   */
   readonly fault?: Fault;
-  /** Changes before this one are not cut at. */
+  /** Index of the first modifying call at which to cut the power. Earlier calls are skipped. */
   readonly from?: number;
-  /** Not all that a cut may leave is judged at each point, but so many by chance. */
+  /** If set, checks only this many random crash states at each point, instead of all of them. */
   readonly draws?: number;
 };
 
@@ -54,11 +64,11 @@ const CHANGES: ReadonlySet<FsCall["call"]> = new Set([
   "remove_directory",
 ]);
 const WRONG_MAX = 5;
-/** Of states that were drawn by chance, one in so many is started and cut again. */
+/** When crash states are sampled, recovery is swept for only one in this many. */
 const AGAIN_EACH = 64;
 const AGAIN_EACH_OF_FEW = 8;
 
-/** Of what a story is about: with the answer to one of these it is done. */
+/** The requests whose response acknowledges a scenario's operation as complete. */
 const LAST_STEPS: ReadonlySet<DiskRequest["kind"]> = new Set([
   "commit",
   "remove",
@@ -110,7 +120,7 @@ export function sweepStory(
     const left = diskOf(image, how);
     const fs = cutting(left, (_, after) => {
       again.points += 1;
-      if (!after) return; // the disk is as it was after the change before
+      if (!after) return; // the previous call already covered this state
       for (const each of everyCut(left, how, `again ${again.points}`, draws)) {
         again.subsets += 1;
         const key = keyWith(each, answered);
@@ -163,8 +173,8 @@ export function sweepStory(
 }
 
 /**
- * The process of an upload is killed before each change. The next one starts and ends what it finds promised, and then the
- * power is cut: that can still take what the first process has not synced.
+ * Kills the process before each modifying call of an upload. A new process recovers and completes any pending upload,
+ * and then the power is cut. That cut can still lose data that the first process never synced.
  */
 export function sweepKills(story: Story, how: CrashModel): Pick<Swept, "points" | "wrong"> {
   const wrong: string[] = [];
@@ -190,7 +200,7 @@ function diskOf(image: DiskImage, how: CrashModel): SimDisk {
   return disk;
 }
 
-/** What a start has found it tells clients and peers: from then on it is as good as promised, or done. */
+/** Counts the results of a recovery as acknowledged, because the server reports them to clients and peers. */
 function heard(answered: Answered, { before, after }: Plot, found: readonly FoundImage[]): Answered {
   const own = found.find(({ path }) => path === PATH);
   const [committed, promised] = [own?.committed?.image ?? null, own?.promised?.state.image ?? null];
@@ -215,7 +225,7 @@ function keyWith(image: DiskImage, { promised, done, started: isUp }: Answered):
   return `${keyOf(image)} ${promised ? "promised" : ""} ${done ? "done" : ""} ${isUp ? "started" : ""}`;
 }
 
-/** Calls `cut` before and after each call that changes something. */
+/** Wraps a file system so that `cut` is called before and after each modifying call. */
 function cutting(disk: FileSystem, cut: (call: FsCall, after: boolean) => void): FileSystem {
   return {
     perform(call): FsValue {

@@ -1,4 +1,4 @@
-/** The images of the sweep, and the disk requests that upload one of them. */
+/** Fixtures for the crash-point sweep: the test images, and the sequence of disk requests that uploads one of them. */
 import type { UploadMode } from "../../kernel/catalog/version.ts";
 import type { ImageId, UnixMs, VPath } from "../../kernel/ids.ts";
 import type { PackedIndex } from "../../kernel/index/packed.ts";
@@ -17,7 +17,7 @@ import { type CrashModel, createSimDisk, type SimDisk } from "../disk/disk.ts";
 export const DB = "/db" as RootName;
 export const IMAGES = "/images" as RootName;
 const SOURCE = "/source" as RootName;
-/** Where a client works. */
+/** The directory into which a client downloads images. */
 export const HOME = "/home" as RootName;
 export const CONTEXT: StorageContext = { db: DB };
 export const PATH = "/key/group/app" as VPath;
@@ -26,7 +26,7 @@ export const BESIDE = "/key/group/beside" as VPath;
 export type Requests = Generator<DiskRequest, void, DiskResult>;
 export type Sealed = { readonly content: Content; readonly index: PackedIndex; readonly text: Uint8Array };
 
-const crypto = createCrypto(); // memoises digests of what is the same on thousands of disks
+const crypto = createCrypto(); // caches digests, since thousands of disks share the same data
 
 export function newDisk(how: CrashModel): SimDisk {
   const disk = createSimDisk(how, crypto);
@@ -47,7 +47,10 @@ export function valueOf<K extends DiskValue["kind"]>(
   return result.value as Extract<DiskValue, { kind: K }>;
 }
 
-/** A text with `#!` in front is a program, one with `-> ` a link; a name that ends with a slash is an empty folder. */
+/**
+ * Builds a tree from names and texts. `#!` starts an executable, `-> ` starts a symlink, and a name ending in `/` is an
+ * empty directory.
+ */
 function treeOf(entries: Readonly<Record<string, string>>): Map<string, ContentEntry> {
   const content = new Map<string, ContentEntry>();
   for (const [name, text] of Object.entries(entries)) {
@@ -85,11 +88,13 @@ export const CROWD = seal(
   treeOf(Object.fromEntries(Array.from({ length: 65 }, (_, at) => [`file${at}`, `text ${at}`]))),
 );
 export const EQUAL = seal(treeOf({ one: "same ".repeat(60), three: "#!equal", two: "#!equal" }));
-/** Three versions of an image with a spare: one folder changes, and one does not. */
+/**
+ * Three successive versions for the spare-tree scenarios. One directory changes between them, and the other does not.
+ */
 export const [A, B, C] = ["a", "bb", "ccc"].map((text) =>
   seal(treeOf({ "moved/whole": "whole", "new/file": text, "new/same": "same" })),
 ) as [Sealed, Sealed, Sealed];
-/** Two versions of an image with every kind of entry. */
+/** The files common to `VARIED` and `VARIED_NEW`, two versions of an image with every kind of entry. */
 const SHARED = { same: "same ".repeat(250), tool: "#!tool", none: "" };
 export const VARIED = seal(treeOf({ ...SHARED, changes: "before", gone: "gone", "in/link": "-> ../same" }));
 export const VARIED_NEW = seal(
@@ -101,7 +106,7 @@ export const VARIED_NEW = seal(
     "in/side/empty/": "",
   }).set("none", { kind: "file", bytes: new Uint8Array(0), executable: true }),
 );
-/** All that the stories speak of. */
+/** Every image that the scenarios use. */
 export const SEALED: readonly Sealed[] = [OLD, NEW, MANY, CROWD, OTHER, EQUAL, A, B, C, VARIED, VARIED_NEW];
 
 export const placeOf = (path: VPath): Place => ({ path, root: IMAGES });
@@ -112,17 +117,17 @@ export type Upload = {
   readonly stage: string;
   readonly mode: UploadMode;
   readonly sources: readonly { readonly path: VPath; readonly image: ImageId }[];
-  /** Without it, the one of its mode. */
+  /** The signature timestamp. The default depends on the mode (see `TIMESTAMPS`). */
   readonly timestamp?: number;
   readonly heritage?: Heritage;
-  /** The stage of a kept version that is this image. */
+  /** The stage name of a retained version of this image, from which it is restored. */
   readonly kept?: string;
-  /** Hears what the commit of a large image answers. */
+  /** Receives the file generations that the commit of a large image returns. */
   readonly descended?: (descent: Descent) => void;
 };
 
 const WALL = 1_700_000_000_000 as UnixMs;
-export const TIMESTAMPS = { append: 7, replace: 8 } as const; // what replaces is newer
+export const TIMESTAMPS = { append: 7, replace: 8 } as const; // a replacement must be newer
 
 export function* upload({
   path,
@@ -147,7 +152,8 @@ export function* upload({
   const { stored, rings, inherited = NOTHING_INHERITED } = prepared;
   for (let block = 0; block < index.blockCount; block++) {
     if (isStored(stored, block)) continue;
-    const before = rings?.indexOf(block) ?? block; // an equal block, or a later one or none
+    // Find the first block with the same content. If it comes earlier, copy it instead of writing this one.
+    const before = rings?.indexOf(block) ?? block;
     if (before >= 0 && before < block) yield repeatOf(sealed, before, block, { place, stage });
     else yield { kind: "write_block", place, image, stage, ...blockOf(sealed, block) };
   }
@@ -185,19 +191,19 @@ function repeatOf(
   };
 }
 
-/** Where a block belongs, and what is in it. */
+/** Returns the file, offset, hash and contents of a block. */
 export function blockOf(
   { index, content }: Sealed,
   block: number,
 ): Pick<Extract<DiskRequest, { kind: "write_block" }>, "file" | "offset" | "hash" | "bytes"> {
   const { entry, offset, length } = placeOfBlock(index, block);
   const file = pathOf(index, entry);
-  const whole = content.get(file.slice(1)); // an index has each with a slash in front
+  const whole = content.get(file.slice(1)); // paths in an index start with a slash
   const bytes = whole?.kind === "file" ? whole.bytes.slice(offset, offset + length) : new Uint8Array(0);
   return { file, offset, hash: hashOfBlock(index, block), bytes };
 }
 
-/** @param begins  told of each request before it runs */
+/** @param begins called before each request runs */
 export function runAll(disk: FileSystem, requests: Requests, begins?: (request: DiskRequest) => void): void {
   let next = requests.next();
   while (next.done !== true) {
@@ -208,7 +214,7 @@ export function runAll(disk: FileSystem, requests: Requests, begins?: (request: 
   }
 }
 
-/** The requests of a start. */
+/** Returns the disk requests with which a server recovers at start-up. */
 export function startOf(tag = "t1"): readonly [DiskRequest, DiskRequest] {
   return [
     { kind: "recover", keys: ["key"], tag },

@@ -1,10 +1,16 @@
-/** Which blocks of which uploads some bytes are: told from the content that the script names, not from what was sent. */
+/**
+ * Identifies the upload, file and block to which transferred bytes belong. It matches them against the contents that
+ * the script uploads, rather than relying on message metadata.
+ */
 import { contentOf } from "../disk/content.ts";
 import type { Script } from "../script/script.ts";
 
 export type BlockName = { readonly image: string; readonly block: string };
 export type BlockNames = {
-  /** Of blocks that are one behind the other; what is none of them, to the end, has no name. */
+  /**
+   * Splits consecutive blocks and identifies each one. From the first unrecognised byte, the remainder is one piece
+   * with a null name.
+   */
   of(bytes: Uint8Array): readonly { readonly name: BlockName | null; readonly length: number }[];
 };
 
@@ -43,7 +49,7 @@ export function blockNamesOf({ lines }: Pick<Script, "lines">): BlockNames {
     },
   };
 
-  /** The longest block with which these bytes begin. */
+  /** Returns the longest known block that is a prefix of `bytes`, or null. */
   function longestAt(bytes: Uint8Array): { readonly name: BlockName; readonly length: number } | null {
     let hash = FNV_OFFSET;
     let longest: { readonly name: BlockName; readonly length: number } | null = null;
@@ -57,7 +63,10 @@ export function blockNamesOf({ lines }: Pick<Script, "lines">): BlockNames {
   }
 }
 
-/** FNV-1a: enough to tell some hundred blocks of one script apart. */
+/**
+ * Returns the length and the FNV-1a hash of a block, which is enough to distinguish the few hundred blocks of one
+ * script.
+ */
 function fingerprint(bytes: Uint8Array): string {
   let hash = FNV_OFFSET;
   for (const byte of bytes) hash = mixed(hash, byte);

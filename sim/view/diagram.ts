@@ -1,4 +1,7 @@
-/** A sequence diagram of plain text: a lane for each host, faults across them, the verdict at the end. */
+/**
+ * Draws a run as a plain-text sequence diagram, with one lane per host, faults across all lanes, and the verdict at the
+ * end.
+ */
 import { printAt } from "../script/script.ts";
 import type { Recording } from "./recording.ts";
 import { lanesOf, levelOf, type Row, rowsOf } from "./rows.ts";
@@ -6,9 +9,9 @@ import { lanesOf, levelOf, type Row, rowsOf } from "./rows.ts";
 const TIME_WIDTH = 10;
 const LANE_WIDTH_MIN = 7;
 const LANE_WIDTH_MAX = 24;
-const NOT_SHOWN_MAX = 6; // names of hosts without a lane
+const NOT_SHOWN_MAX = 6; // omitted hosts that are listed by name
 
-/** @param width columns that a line may have, 40 or more */
+/** @param width the maximum line width in columns, at least 40 */
 export function diagramOf(recording: Recording, width: number): readonly string[] {
   const rows = rowsOf(recording, levelOf(recording));
   const room = width - TIME_WIDTH;
@@ -28,7 +31,7 @@ export function diagramOf(recording: Recording, width: number): readonly string[
   return [head.trimEnd(), ...merged(lines), ...more];
 }
 
-/** What stands beside the time; null when none of its hosts has a lane. */
+/** Draws the part of a row to the right of the time column. Returns null if none of the row's hosts has a lane. */
 function drawRow(row: Row, columns: ReadonlyMap<string, number>, room: number): readonly string[] | null {
   const { kind, host, peer, text } = row;
   if (kind === "fault") return [` ! ${cut(text, room - 2)}`];
@@ -60,7 +63,7 @@ function lifelines(columns: ReadonlyMap<string, number>, room: number): string[]
   return line;
 }
 
-/** The word stands in the arrow where it fits, else behind it. */
+/** Draws an arrow between two lanes. The label goes inside the arrow if it fits, and to its right otherwise. */
 function drawArrow(line: string[], from: number, to: number, text: string, lost: boolean): void {
   const [left, right] = [Math.min(from, to), Math.max(from, to)];
   for (let at = left + 1; at < right; at++) line[at] = "\u2500";
@@ -95,7 +98,7 @@ function wrapped(text: string, width: number): readonly string[] {
   return lines;
 }
 
-/** Equal lines one after the other, but for their time, are one. */
+/** Collapses consecutive lines that differ only in their time into one line and a repeat count. */
 function merged(lines: readonly string[]): readonly string[] {
   const out: string[] = [];
   let count = 1;

@@ -1,14 +1,14 @@
-/** What a page carries: a run, and the way back to the command line. */
+/** The data that is embedded in an HTML report, and the messages between the report and its embedded simulator. */
 import type { States } from "./record.ts";
 import type { Recording } from "./recording.ts";
 
 export type Embedded = {
   readonly recording: Recording;
-  /** As `Seed 7`, or the name of a script. */
+  /** The name of the run: a seed such as `seed 7`, or the name of a script. */
   readonly name: string;
-  /** The digest that Node computed in a run of its own. */
+  /** The digest that Node.js computed for this script in a separate run. */
   readonly digest: string;
-  /** The bug that is planted in the kernel of the page; null when it is the kernel as it is. */
+  /** The mutant that is applied to the report's kernel, or null if the kernel is unmodified. */
   readonly mutant: {
     readonly name: string;
     readonly file: string;
@@ -17,12 +17,12 @@ export type Embedded = {
   } | null;
 };
 
-/** What the page asks of the simulator in it, and hears. */
+/** A request from the report to its embedded simulator to run a script. */
 export type Asked = { readonly script: string; readonly states: States };
 export type Heard =
   | { readonly kind: "progress"; readonly steps: number }
   | { readonly kind: "done"; readonly recording: Recording }
-  /** The script is none: a line, counted from 1, and what is wrong with it. */
+  /** The script is invalid. `line` counts from 1, and `what` describes the error. */
   | { readonly kind: "refused"; readonly line: number; readonly what: string }
-  /** The simulator itself failed. */
+  /** The simulator itself threw an error. */
   | { readonly kind: "failed"; readonly error: string };

@@ -1,8 +1,11 @@
-/** When which kind of fault was in force: a lane for each kind, with spans from one entry to another. */
+/**
+ * Computes when each kind of fault was active, for the timeline: one lane per kind, with spans between entries of the
+ * recording.
+ */
 import type { Entry } from "./recording.ts";
 
 export type Span = {
-  /** Entries. A fault of a moment ends where it began. */
+  /** Indices of the first and last entry of the span. They are equal for an instantaneous fault. */
   readonly from: number;
   readonly to: number;
   readonly text: string;
@@ -11,7 +14,7 @@ export type FaultLane = { readonly name: string; readonly spans: readonly Span[]
 
 type Open = { readonly lane: string; readonly from: number; readonly text: string };
 
-/** In this order; what has another name comes after them. */
+/** Display order of the lanes. Lanes that are not listed come last. */
 const ORDER = [
   "uploads",
   "readers",
@@ -26,7 +29,7 @@ const ORDER = [
   "lost messages",
 ];
 
-/** Verbs that hold until everything is healed. */
+/** Maps each verb with a lasting effect to its lane. All of them except `betray` end at `heal all`. */
 const LASTING: Readonly<Record<string, string>> = {
   link: "links",
   flap: "partitions",
@@ -105,7 +108,10 @@ export function faultLanesOf(entries: readonly Entry[]): readonly FaultLane[] {
   })).toSorted((a, b) => rank(a.name) - rank(b.name) || (a.name < b.name ? -1 : 1));
 }
 
-/** What `heal all` ends: not hosts that are down, paused, or lie, which ends by a line of its own or never. */
+/**
+ * Returns true if `heal all` ends this fault. Crashes and pauses end with their own line, and Byzantine behaviour never
+ * ends.
+ */
 function isHealed(key: string): boolean {
   return !/^(down|paused|betray) /.test(key);
 }

@@ -1,13 +1,19 @@
-/** Plain state as one flat table that a person can read and two of which can be compared. */
+/** Flattens a host's state into a table of paths and values, which is easy to read and to compare. */
 const DEPTH_MAX = 7;
-const MEMBERS_MAX = 16; // of a list that is shown member by member
+const MEMBERS_MAX = 16; // larger collections show only their size
 const TEXT_MAX = 100;
 const HEX_SHOWN = 8;
-const HEX_MIN = 32; // of what is an id or a digest
-/** Not of what a server knows, but of how it was made: they are large, secret, or change with everything. */
+const HEX_MIN = 32; // minimum length of a hex ID or digest
+/**
+ * Omitted fields. They are configuration or randomness rather than protocol state, and are large, secret or constantly
+ * changing.
+ */
 const HIDDEN = new Set(["config", "prng", "keys", "seed", "limits"]);
 
-/** As `downloads./site/current.stage` to its value in words. What is met a second time is named by its first place. */
+/**
+ * Maps paths such as `downloads./site/current.stage` to formatted values. A repeated object refers to the path at which
+ * it first appeared.
+ */
 export function flatten(state: object): ReadonlyMap<string, string> {
   const out = new Map<string, string>();
   const places = new Map<object, string>();
@@ -55,7 +61,7 @@ function leafOf(value: unknown): string | null {
   return ArrayBuffer.isView(value) ? `${value.byteLength} bytes` : null;
 }
 
-/** Of a collection; null of what has fields of its own. */
+/** Returns the size of an array, set or map, or null for any other object. */
 function sizeOf(value: object): number | null {
   if (Array.isArray(value)) return value.length;
   return value instanceof Set || value instanceof Map ? value.size : null;
@@ -67,7 +73,7 @@ function membersOf(value: object): readonly (readonly [name: string, value: unkn
   return Object.entries(value).filter(([, each]) => typeof each !== "function");
 }
 
-/** Digests and ids by their first digits. */
+/** Abbreviates digests and IDs to their first digits, and truncates long text. */
 export function shortened(text: string): string {
   if (text.length < HEX_MIN) return text;
   const short = text.replace(/[0-9a-f]{32,}/g, (hex) => `${hex.slice(0, HEX_SHOWN)}\u2026`);

@@ -1,4 +1,4 @@
-/** How much of each image hosts have sent to each other, up to a moment. */
+/** Sums the blocks of each image that each pair of hosts has transferred, up to a given entry of the recording. */
 import type { BlockFlow } from "./recording.ts";
 
 export type Flow = {
@@ -7,14 +7,14 @@ export type Flow = {
   readonly to: string;
   readonly blocks: number;
   readonly bytes: number;
-  /** The newest block: its file and number, and the entry with which it came. */
+  /** The file and number of the most recent block. `lastEntry` is the entry at which it arrived. */
   readonly last: string;
   readonly lastEntry: number;
 };
 
 export const UNKNOWN_IMAGE = "bytes that belong to no upload";
 
-/** By image, the most bytes first. */
+/** Returns the totals up to and including `entry`, sorted by image and then by decreasing bytes. */
 export function flowsUntil(flows: readonly BlockFlow[], entry: number): readonly Flow[] {
   const sums = new Map<string, Flow>();
   for (const { entry: at, from, to, image, block, bytes } of flows) {

@@ -1,24 +1,24 @@
 /**
- * Where the rows of a sequence diagram stand, in pixels. Every row has a band of its own and one label in it, cut to
- * what fits, so that labels never overlap; only the rows of the window that is looked at are laid out.
+ * Computes the pixel layout of a sequence diagram. Each row has its own horizontal band and a single label, truncated
+ * to fit, so labels never overlap. Only the rows in the viewport are laid out.
  */
 import type { Row } from "./rows.ts";
 
 export const ROW_HEIGHT = 34;
 export const TIME_WIDTH = 80;
-/** Of one character of the label's font, at 12 px of a monospaced face. */
+/** Width in pixels of one character of the 12 px monospaced label font. */
 export const CHAR_WIDTH = 7.25;
 const LANE_WIDTH_MIN = 84;
 const LABEL_HEIGHT = 16;
 const LABEL_TOP = 2;
 const ARROW_TOP = 24;
 const MARK_TOP = 17;
-const BESIDE = 12; // from a lane to what is written beside it
+const BESIDE = 12; // gap between a lane and an adjacent label
 const MARGIN = 8;
 
 export type Drawn = {
   readonly row: Row;
-  /** Place among the rows. */
+  /** Index of the row in the diagram. */
   readonly at: number;
   readonly top: number;
   readonly label: {
@@ -28,24 +28,24 @@ export type Drawn = {
     readonly width: number;
     readonly height: number;
   };
-  /** A message: from one lane to another, or from the edge where its other host has no lane. */
+  /** The arrow of a message. If one of its hosts has no lane, that end is a short stub. */
   readonly arrow: { readonly from: number; readonly to: number; readonly y: number } | null;
-  /** What happens at one host. */
+  /** The dot that marks an event local to one host. */
   readonly dot: { readonly x: number; readonly y: number } | null;
 };
 
-/** How many lanes a width has room for. */
+/** Returns the number of lanes that fit into `width` pixels. */
 export function lanesThatFit(width: number): number {
   return Math.max(2, Math.floor((width - TIME_WIDTH - MARGIN) / LANE_WIDTH_MIN));
 }
 
-/** The middle of each lane. */
+/** Returns the x coordinate of the centre of each host's lane. */
 export function laneCentres(lanes: readonly string[], width: number): ReadonlyMap<string, number> {
   const each = (width - TIME_WIDTH - MARGIN) / Math.max(1, lanes.length);
   return new Map(lanes.map((host, at) => [host, Math.round(TIME_WIDTH + each * (at + 0.5))]));
 }
 
-/** @param top and `height` are of the window, in pixels from the first row */
+/** @param window the viewport, in pixels from the top of the first row */
 export function layRows(
   rows: readonly Row[],
   lanes: readonly string[],
@@ -58,7 +58,7 @@ export function layRows(
   return rows.slice(first, last).map((row, offset) => layRow(row, first + offset, centres, width));
 }
 
-/** Rows of which a lane is shown, and those that are of all. */
+/** Returns true if the row involves a host with a visible lane, or spans all lanes. */
 export function isShown({ kind, host, peer }: Row, lanes: ReadonlySet<string>): boolean {
   if (kind === "fault" || kind === "end") return true;
   return (host !== null && lanes.has(host)) || (peer !== null && lanes.has(peer));
@@ -95,12 +95,12 @@ function layRow(row: Row, at: number, centres: ReadonlyMap<string, number>, widt
   return { ...common, label: labelOf(text, left, top + LABEL_TOP, width), arrow, dot: null };
 }
 
-/** The end of an arrow to a host without a lane. */
+/** Returns the x coordinate at which an arrow ends if its other host has no lane. */
 function stub(from: number, width: number): number {
   return from + 60 < width ? from + 48 : from - 48;
 }
 
-/** On the side of a lane that has more room. */
+/** Places a label to the right of a lane, or to the left if it does not fit and there is more space there. */
 function besides(text: string, lane: number, y: number, width: number): Drawn["label"] {
   const wanted = text.length * CHAR_WIDTH;
   const right = width - MARGIN - lane - BESIDE;
@@ -110,7 +110,7 @@ function besides(text: string, lane: number, y: number, width: number): Drawn["l
   return labelOf(text, lane - BESIDE - wide, y, lane - BESIDE + MARGIN);
 }
 
-/** @param edge what the label may not pass, without a margin */
+/** @param edge the x coordinate that the label and its margin must not cross */
 function labelOf(text: string, x: number, y: number, edge: number): Drawn["label"] {
   const room = Math.max(1, Math.floor((edge - MARGIN - x + 0.5) / CHAR_WIDTH));
   const shown = text.length <= room ? text : `${text.slice(0, Math.max(0, room - 1))}\u2026`;

@@ -1,10 +1,11 @@
 /**
- * A run as lines of JSON for other tools, in the order in which it happened; `type` tells them apart:
+ * Exports a run as JSON lines for other tools (`--trace ndjson`), in chronological order. The field `type`
+ * distinguishes the records:
  *
- *   event   an event of a machine: step, time in microseconds, host, event, effects, id, and the id of its cause
- *   fault   what is no event: a line of the script, a start, a crash: time, text, host or null, id, cause
- *   mishap  a message that did not arrive as it was sent: kind, what, from, to, bytes, and the id of the event that sent it
- *   end     failure or null, and the digest
+ *   event   an event of a state machine: step, time in microseconds, host, event, effects, id, and the id of its cause
+ *   fault   a script line, a start or a crash: time, text, host or null, id, cause
+ *   mishap  a network fault that hit a message: kind, what, from, to, bytes, and the id of the event that sent it
+ *   end     the failure or null, and the digest
  */
 import type { Crypto } from "../digest/crypto.ts";
 import { runScript } from "../run/run.ts";
@@ -28,7 +29,7 @@ export function linesOf(script: Script, cast: Cast, crypto: Crypto): readonly st
   return lines;
 }
 
-/** Bytes as hex, maps and sets as lists. */
+/** A JSON replacer that encodes bytes as hex, and maps and sets as arrays. */
 function plain(_key: string, value: unknown): unknown {
   if (value instanceof Uint8Array)
     return Array.from(value, (byte) => byte.toString(16).padStart(2, "0")).join("");

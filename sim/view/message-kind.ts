@@ -1,11 +1,14 @@
-/** The kind of a message by its first bytes, for stories that are told afterwards. Nothing is decoded or decided by it. */
+/** Labels messages in traces by inspecting their raw bytes, without decoding them. The labels are for display only. */
 const MESSAGE_KEY = [0x67, ...Array.from("message", (each) => each.charCodeAt(0)), 0x82];
 const TEXT = 0x60;
-const LENGTH_MAX = 23; // of a text whose length is in its first byte
+const LENGTH_MAX = 23; // longest CBOR text whose length fits in its first byte
 
 const HEAD_BYTES = 200;
 
-/** `GetBlock`, `BaseDirs`; `?` for what has no such word. Of another protocol's text the first word, of its JSON the type. */
+/**
+ * Returns a message's type, such as `GetBlock`, or `?` if unknown. For a custom protocol, returns its first word or its
+ * JSON type.
+ */
 export function wordOf(what: "datagram" | "frame", bytes: Uint8Array): string {
   if (bytes.length > 0 && bytes.subarray(0, 4).every((byte) => byte >= 0x20 && byte < 0x7f)) {
     const text = String.fromCharCode(...bytes.subarray(0, HEAD_BYTES));
@@ -23,7 +26,8 @@ export function wordOf(what: "datagram" | "frame", bytes: Uint8Array): string {
 
 const RESPONSE = 2;
 const DATA_KEY = [0x64, ...Array.from("data", (each) => each.charCodeAt(0))];
-const BYTES_HEADS: Readonly<Record<number, number>> = { 0x58: 1, 0x59: 2, 0x5a: 4 }; // to the bytes of their length
+/** Maps the first byte of a CBOR byte string to the size of its length field. */
+const BYTES_HEADS: Readonly<Record<number, number>> = { 0x58: 1, 0x59: 2, 0x5a: 4 };
 
 export function isAnswer(frame: Uint8Array): boolean {
   return frame[1] === RESPONSE;
@@ -31,12 +35,12 @@ export function isAnswer(frame: Uint8Array): boolean {
 
 /** Like `wordOf`, but distinguishes a response from its request. */
 export function titleOf(what: "datagram" | "frame", bytes: Uint8Array): string {
-  if (bytes.length === 0) return "connection"; // it ended, and no message is to blame
+  if (bytes.length === 0) return "connection"; // an empty payload stands for a fault on the connection itself
   const word = wordOf(what, bytes);
   return what === "frame" && isAnswer(bytes) ? `${word} response` : word;
 }
 
-/** The block that a frame brings, or several, one behind the other; null when it brings none. */
+/** Returns the concatenated block data in a response frame, or null if the frame carries no blocks. */
 export function blocksIn(frame: Uint8Array): Uint8Array | null {
   if (!isAnswer(frame) || !/^GetBlocks?$/.test(wordOf("frame", frame))) return null;
   const key = frame.findIndex((_, at) => DATA_KEY.every((byte, offset) => frame[at + offset] === byte));

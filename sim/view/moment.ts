@@ -1,4 +1,4 @@
-/** What a host knew or had at an entry, and what is different from another one. */
+/** Reconstructs a host's state or disk contents at any entry of a recording, and compares two such snapshots. */
 import type { Change } from "./recording.ts";
 
 export type Table = ReadonlyMap<string, string>;
@@ -8,7 +8,7 @@ export type Difference = {
   readonly after: string | null;
 };
 
-/** Everything up to and with the entry. */
+/** Returns the snapshot that results from applying all changes up to and including `entry`. */
 export function tableAt(changes: readonly Change[], entry: number): Table {
   const table = new Map<string, string>();
   for (const [at, key, value] of changes) {
@@ -19,7 +19,7 @@ export function tableAt(changes: readonly Change[], entry: number): Table {
   return table;
 }
 
-/** Sorted by key. */
+/** Returns the keys whose values differ between two snapshots, in sorted order. */
 export function differenceOf(before: Table, after: Table): readonly Difference[] {
   const out: Difference[] = [];
   for (const key of new Set([...before.keys(), ...after.keys()])) {

@@ -1,4 +1,7 @@
-/** Runs a script and writes down everything that a view shows of it. */
+/**
+ * Runs a script and records everything that the diagrams and the HTML report display: events, messages, faults, block
+ * transfers and host states.
+ */
 import type { Effect } from "../../kernel/effect.ts";
 import type { Address } from "../../kernel/ids.ts";
 import { type BlockNames, blockNamesOf } from "./block-names.ts";
@@ -16,7 +19,7 @@ import { createTeller, type Teller } from "./story.ts";
 import type { Moment, Note } from "../digest/trace.ts";
 import { blocksIn, titleOf } from "./message-kind.ts";
 
-/** What is looked at: a world, or one real server and the peers that it has heard. */
+/** The hosts being recorded: a simulated cluster, or one real server and the peers that it has communicated with. */
 export type Watched = {
   hosts(): readonly (Pick<Host, "name" | "state" | "inspect"> & {
     readonly station: Pick<Host["station"], "address">;
@@ -24,14 +27,14 @@ export type Watched = {
   })[];
 };
 
-/** Of all hosts, or of these. */
+/** The hosts whose state is recorded: all of them, or those named. */
 export type States = "all" | readonly string[];
 
 export type RecordOptions = {
   readonly crypto: Crypto;
-  /** Hosts whose state and disk are recorded, too: most of the time and of the memory. */
+  /** Hosts whose state and disk are also recorded. This accounts for most of the recording's time and memory. */
   readonly states: States;
-  /** Told after each event how many there were. */
+  /** Called after each event with the number of events so far. */
   readonly progress?: (steps: number) => void;
 };
 
@@ -66,9 +69,9 @@ export function recordRun(script: Script, cast: Cast, options: RecordOptions): R
 }
 
 /**
- * All that a teller and a recorder have heard of one run.
+ * Combines the output of a causal tracer and a recorder into the recording of one run.
  *
- * @param calm  the verdict when nothing failed
+ * @param calm the verdict to use if the run passed
  */
 export function recordingOf(
   run: Pick<Recording, "script" | "digest" | "steps" | "time" | "failure">,
@@ -106,11 +109,14 @@ export function createRecorder(names: BlockNames, { states: wanted }: Pick<Recor
   const entries: Entry[] = [];
   const blocks: BlockFlow[] = [];
   const hosts: string[] = [];
-  /** Places of events and faults, and of the first mishap of what an event sent, by number. */
+  /**
+   * Maps the ID of an event or fault to its entry index. `mishapPlaces` maps it to the first network fault on a message
+   * that it sent.
+   */
   const places = new Map<number, number>();
   const mishapPlaces = new Map<number, number>();
   const fates = new Map<string, Fate[]>();
-  /** Doubled messages whose first copy has come. */
+  /** Duplicated messages whose first copy has already arrived. */
   const halves = new Set<string>();
   const peers = new Map<string, string>();
   const requests = new Map<string, string>();
@@ -150,14 +156,16 @@ export function createRecorder(names: BlockNames, { states: wanted }: Pick<Recor
     disks.set(host.name, place, diskOf(host));
   }
 
-  /** The host at which something happened, and those whose process has begun or ended since they were looked at. */
+  /** Snapshots the named host, and every host whose process status has changed since its last snapshot. */
   function look(name: string | null): void {
     for (const host of world?.hosts() ?? []) {
       if (host.name === name || processes.get(host.name) !== host.state()) observe(host);
     }
   }
 
-  /** The message of a moment, its sender, and what happened to it. */
+  /**
+   * Describes the message that an event delivers, with its sender and any network fault. Returns null for other events.
+   */
   function heard({
     host,
     event,
@@ -223,7 +231,7 @@ export function createRecorder(names: BlockNames, { states: wanted }: Pick<Recor
   }
 
   return {
-    /** It has a place among the others, also when nothing happens there. */
+    /** Registers a host, so that it appears in the recording even if it has no events. */
     meet,
     built(built: Watched): void {
       world = built;
@@ -248,13 +256,13 @@ export function createRecorder(names: BlockNames, { states: wanted }: Pick<Recor
     },
     note({ id, time, text, host: named }: Note): void {
       now = time;
-      const host = named === "*" ? null : named; // of a line that is about all of them
+      const host = named === "*" ? null : named; // `*` means that the line applies to every host
       meet(host);
       places.set(id, entries.length);
       entries.push({ kind: "fault", time, host, text });
       look(host);
       if (host === null)
-        calls.clear(); // it concerns all hosts
+        calls.clear(); // the fault may have changed any host's disk
       else calls.delete(host);
     },
     mishap({ kind, what, from, to, bytes }: Mishap, cause: number): void {
@@ -282,18 +290,23 @@ export function createRecorder(names: BlockNames, { states: wanted }: Pick<Recor
       entries.push({ kind: "end", time, host, text });
       for (const each of world?.hosts() ?? []) observe(each);
     },
-    /** `hit`: of the first mishap that was caused by it, as far as there is one. */
+    /**
+     * Returns the entry index of an event or, if `hit` is set, of the first network fault on a message that it sent.
+     */
     placeOf(id: number, hit: boolean): number {
       return (hit ? mishapPlaces.get(id) : undefined) ?? places.get(id) ?? 0;
     },
-    /** The last entry of a host before the end; without a host, the last one. */
+    /**
+     * Returns the index of the host's last entry before the verdict, or of the last entry of any host if `host` is
+     * null.
+     */
     lastOf: (host: string | null): number =>
       entries.findLastIndex((entry) => entry.kind !== "end" && (host === null || entry.host === host)),
     found: (): Found => ({
       hosts,
       entries,
       blocks,
-      // A requested host that did nothing gets an empty list of states.
+      // Give every requested host an entry, even if it did nothing, so that it counts as recorded.
       states: {
         ...Object.fromEntries((wanted === "all" ? hosts : wanted).map((host) => [host, []])),
         ...states.all(),
@@ -320,7 +333,7 @@ export function createRecorder(names: BlockNames, { states: wanted }: Pick<Recor
 
 type MessageEntry = Extract<Entry, { kind: "message" }>;
 
-/** What a fault did to a message that arrives nevertheless. */
+/** The network faults after which the message is still delivered. */
 const ARRIVES: ReadonlySet<Fate> = new Set([
   "corrupt",
   "flip",

@@ -1,70 +1,73 @@
-/** A run as plain data, for views: what happened, what all hosts knew and had, and why it failed. */
+/**
+ * The recording of a run as plain data for display: its events, the state and disk of each host, and the cause of any
+ * failure. It is sent between processes and embedded in HTML reports.
+ */
 import type { Mishap } from "../network/network.ts";
 import type { Failure } from "../run/run.ts";
 
 export type Fate = Mishap["kind"];
 
 type Common = {
-  /** Virtual microseconds. */
+  /** Simulated time, in microseconds. */
   readonly time: number;
-  /** Where it happened; null for what is of no host in particular. */
+  /** The host at which the entry happened, or null if it concerns no particular host. */
   readonly host: string | null;
 };
 
-/** What happened, in order. Others name an entry by its place in the list. */
+/** One item in the chronological log of a run. Other records refer to an entry by its index. */
 export type Entry = Common &
   (
     | { readonly kind: "fault"; readonly text: string }
     | ({
-        /** A message was heard at `host`. */
+        /** `host` received a message. */
         readonly kind: "message";
-        /** Null when the sender is unknown. */
+        /** The sending host, or null if it is unknown. */
         readonly from: string | null;
-        /** The entry that sent it; -1 when that is not known. */
+        /** Index of the entry that sent the message, or -1 if it is unknown. */
         readonly sent: number;
-        /** What a fault did to it; null when it arrived as it was sent. */
+        /** The network fault that affected the message, or null if it arrived normally. */
         readonly fate: Fate | null;
       } & Said &
         Done)
-    /** Something that is no message: an alarm, an answer of the disk. */
+    /** An event other than a message, such as a timer or a disk response. */
     | ({ readonly kind: "local"; readonly word: string } & Done)
-    /** A message from `host` met a fault. */
+    /** A network fault hit a message that `host` sent. */
     | ({
         readonly kind: "mishap";
         readonly to: string;
         readonly sent: number;
         readonly fate: Fate;
       } & Said)
-    /** The verdict: always the last one. */
+    /** The verdict of the run, which is always the last entry. */
     | { readonly kind: "end"; readonly text: string }
   );
 
 type Said = {
   readonly what: "datagram" | "frame";
-  /** `GetBlock`, or `GetBlock response`. */
+  /** The message's label, such as `GetBlock` or `GetBlock response`. */
   readonly word: string;
   readonly bytes: number;
 };
 type Done = {
-  /** What the host made known by it. */
+  /** The trace events and client reports that the host emitted in response. */
   readonly marks: readonly string[];
-  /** Everything else that it wanted done, in short. */
+  /** Short descriptions of the event's other effects. */
   readonly effects: readonly string[];
 };
 
-/** At an entry a key got a value, or went. */
+/** A change to a host's state or disk: at `entry`, `key` was set to `value`, or deleted if that is null. */
 export type Change = readonly [entry: number, key: string, value: string | null];
-/** By host, each list in the order of the entries. */
+/** The changes of each host, in entry order. */
 export type Changes = Readonly<Record<string, readonly Change[]>>;
 
-/** A block came somewhere. */
+/** The arrival of one block at a host. */
 export type BlockFlow = {
   readonly entry: number;
   readonly from: string;
   readonly to: string;
-  /** As `/site/current #7`; several when they share it; null for bytes that no upload of the script has. */
+  /** The uploads that contain the block, such as `/site/current #7`, or null if no upload in the script does. */
   readonly image: string | null;
-  /** The file, and the number of the block in it. */
+  /** The block's file, and its number within that file. */
   readonly block: string | null;
   readonly bytes: number;
 };
@@ -72,7 +75,7 @@ export type BlockFlow = {
 export type StoryLine = {
   readonly entry: number;
   readonly time: number;
-  /** It tells of a message that a fault met. */
+  /** True if the line describes a message that a network fault affected. */
   readonly hit: boolean;
   readonly text: string;
 };
@@ -80,28 +83,28 @@ export type StoryLine = {
 export type Recording = {
   readonly script: string;
   readonly digest: string;
-  /** Events of machines. */
+  /** Number of events that the state machines processed. */
   readonly steps: number;
   readonly time: number;
-  /** In the order in which they came. */
+  /** Host names, in order of first appearance. */
   readonly hosts: readonly string[];
   readonly entries: readonly Entry[];
   readonly failure: Failure | null;
-  /** By its name, the promise that was broken and how; or that none was. */
+  /** A sentence that names the violated invariant and the details, or states that the run passed. */
   readonly verdict: string;
-  /** The broken promise in words, as "what is visible at a path is one uploaded image"; null when none was. */
+  /** The description of the violated invariant, or null if the run passed. */
   readonly promise: string | null;
-  /** The last thing that happened at the host that broke it; null when no host did. */
+  /** Index of the last entry at the host that violated the invariant, or null if the run passed. */
   readonly failing: number | null;
   readonly story: readonly StoryLine[];
-  /** Entries that led to the failure, in order. */
+  /** Indices of the entries that causally precede the failure, in order. */
   readonly past: readonly number[];
   readonly blocks: readonly BlockFlow[];
-  /** What the processes knew, and what the disks held. */
+  /** The history of each host's process state. `disks` is the history of its disk contents. */
   readonly states: Changes;
   readonly disks: Changes;
-  /** False: of other hosts than those that are in `states` nothing was written down. */
+  /** True if the state of every host was recorded. Otherwise only the hosts in `states` were. */
   readonly whole: boolean;
-  /** Of another protocol than ciruela's: it has no blocks. */
+  /** True for a run of a custom protocol, which has no block transfers to display. */
   readonly isOwn?: true;
 };

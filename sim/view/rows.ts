@@ -1,12 +1,15 @@
-/** What a sequence diagram shows of a run, one row below the other. Each row has one label, so that none overlap. */
+/**
+ * Selects the rows and lanes of a sequence diagram from a recording. Each row has a single label, so that labels cannot
+ * overlap.
+ */
 import { unreachable } from "../../kernel/assert.ts";
 import type { Entry, Fate, Recording } from "./recording.ts";
 
 export type Row = {
   readonly entry: number;
-  /** Virtual microseconds. */
+  /** Simulated time, in microseconds. */
   readonly time: number;
-  /** `message` comes from `peer`, `lost` was meant for it; `fault` and `end` are for all lanes. */
+  /** A `message` row comes from `peer`, and a `lost` row was addressed to it. `fault` and `end` rows span all lanes. */
   readonly kind: "message" | "lost" | "fault" | "mark" | "local" | "end";
   readonly host: string | null;
   readonly peer: string | null;
@@ -14,11 +17,14 @@ export type Row = {
   readonly fate: Fate | null;
 };
 
-/** `story`: what led to the failure; `messages`: without alarms and answers of the disk; `all`. */
+/**
+ * Levels of detail: `story` shows only the causes of the failure, `messages` omits timers and disk responses, and `all`
+ * shows everything.
+ */
 export const LEVELS = ["story", "messages", "all"] as const;
 export type Level = (typeof LEVELS)[number];
 
-/** What a mishap means, at the end of `GetBlock of n1 ...`. */
+/** The label for each kind of network fault, which is appended to the name of the message. */
 export const FATES: Readonly<Record<Fate, string>> = {
   cut: "partitioned",
   off: "host is down",
@@ -36,7 +42,7 @@ export const FATES: Readonly<Record<Fate, string>> = {
   retransmit: "lost, retransmitted",
 };
 
-/** The level that tells most in least: of a failure its story. */
+/** Returns the default level of detail: the causal trace for a failed run, and the messages otherwise. */
 export function levelOf({ failure }: Recording): Level {
   return failure === null ? "messages" : "story";
 }
@@ -77,10 +83,10 @@ function rowOf(entry: number, each: Entry): Row {
 }
 
 /**
- * At most `most` hosts, in the order of `hosts`: those that are asked for, else those of the rows, the ones next to the
- * failure first.
+ * Chooses at most `most` hosts to get a lane, in the order of `hosts`. If `wanted` is empty, it prefers the hosts whose
+ * rows are closest to the failure.
  *
- * @param wanted names, or beginnings of names with `*`
+ * @param wanted host names, or prefixes followed by `*`
  */
 export function lanesOf(
   { hosts, failure }: Pick<Recording, "hosts" | "failure">,

@@ -1,7 +1,9 @@
 /**
- * Why a run failed: what happened before the failure at the host that broke the promise, and everything that this was
- * caused by, as sentences. An event's causes are what sent it and what its host had heard before; what nothing led from
- * to the failure is left out.
+ * Explains a failure as a causal trace: the events that happened before it, in Lamport's sense, at the host that
+ * violated the invariant.
+ *
+ * An event has two direct causes: the event that triggered it, and the previous event at the same host. Events with no
+ * causal path to the failure are omitted.
  */
 import type { Effect } from "../../kernel/effect.ts";
 import type { Crypto } from "../digest/crypto.ts";
@@ -18,27 +20,29 @@ type Happening =
   | { readonly kind: "moment"; readonly moment: Moment }
   | { readonly kind: "note"; readonly note: Note };
 
-/** One thing that led to a failure. */
+/** One line of a causal trace. */
 export type Sentence = {
-  /** Virtual microseconds. */
+  /** Simulated time, in microseconds. */
   readonly time: number;
-  /** The number of the event or the fault that it tells of; of what a fault met, of the event that sent it. */
+  /**
+   * ID of the event or fault that the line describes. For a network fault, the ID of the event that sent the message.
+   */
   readonly id: number;
-  /** It tells of a message that a fault met. */
+  /** True if the line describes a message that a network fault affected. */
   readonly hit: boolean;
   readonly text: string;
 };
 
 export type Story = {
-  /** In the order in which they happened. */
+  /** The lines of the trace, in chronological order. */
   readonly sentences: readonly Sentence[];
-  /** The promise that was broken, by its name and in words. */
+  /** The code and description of the violated invariant. */
   readonly verdict: string;
-  /** Numbers of all events and faults that led to it, told or not. */
+  /** IDs of all events and faults that causally precede the failure, including those that have no line. */
   readonly past: ReadonlySet<number>;
 };
 
-/** Listens to a run, and tells why it failed. */
+/** Observes a run, and afterwards explains its failure. */
 export type Teller = {
   readonly reader: TraceReader;
   readonly mishap: (mishap: Mishap, cause: number) => void;
@@ -75,22 +79,22 @@ const SAID: Readonly<Record<string, string>> = {
   start_failed: "cannot start",
 };
 
-/** Runs a script and tells why it failed, a line a sentence; nothing when it did not. */
+/** Runs a script and returns the lines of its causal trace, or an empty list if it passes. */
 export function storyOf(script: Script, cast: Cast, crypto: Crypto): readonly string[] {
   const teller = createTeller(cast.speaks);
   const { failure } = runScript(script, cast, { crypto, reader: teller.reader, mishap: teller.mishap });
   return failure === null ? [] : printStory(teller.tell(failure), failure);
 }
 
-/** A line a sentence; equal ones one after the other are one. */
+/** Formats a causal trace, collapsing consecutive identical lines into one. */
 export function printStory({ sentences, verdict }: Story, { time }: Failure): readonly string[] {
   return [...merged(sentences), `${printAt(time).padStart(8)}  ${verdict}`];
 }
 
-/** `speaks`: the marks are those of the kernel. */
+/** @param speaks true if the trace events come from Ciruela's kernel, and false for a custom protocol */
 export function createTeller(speaks = true): Teller {
   const happened = new Map<number, Happening>();
-  const before = new Map<number, number>(); // what the same host did last
+  const before = new Map<number, number>(); // maps an event to the previous one at its host
   const lastAt = new Map<string, number>();
   const mishaps: { readonly mishap: Mishap; readonly time: number; readonly cause: number }[] = [];
   let now = 0;
@@ -131,14 +135,14 @@ export function createTeller(speaks = true): Teller {
   };
 }
 
-/** A host notes that it crashes, starts, pauses or resumes, right after the line of the script that says so. */
+/** Returns true if a host's note of its own crash, start, pause or resume merely repeats the preceding script line. */
 function isEcho(each: Happening | undefined, before: Happening | undefined): boolean {
   if (each?.kind !== "note" || before?.kind !== "note" || each.note.time !== before.note.time) return false;
   const [, deed] = /^((?:crash|start|pause|resume) \w+)(?: \w+)?$/.exec(each.note.text) ?? [];
   return deed !== undefined && `${before.note.text} `.startsWith(`${deed} `);
 }
 
-/** Everything that led to the last state of the host; of a failure without a host, everything. */
+/** Returns the causal past of the host's last event, or of all hosts' last events if `host` is null. */
 function pastOf(
   host: string | null,
   lastAt: ReadonlyMap<string, number>,
@@ -160,7 +164,7 @@ function pastOf(
   return past;
 }
 
-/** `#1` for the image of the first upload, and so on. */
+/** Maps each image ID to a readable name, such as "the image of c1", after the client that first signed it. */
 function imagesOf(happened: ReadonlyMap<number, Happening>): ReadonlyMap<string, string> {
   const images = new Map<string, string>();
   for (const each of happened.values()) {
@@ -194,7 +198,10 @@ function ownMarkOf(host: string, effect: Effect): readonly string[] {
   return [[`${host} ${effect.mark}`, ...fields].join(" ")];
 }
 
-/** Of each mark of each host the last few: another protocol may write one in every round. */
+/**
+ * Keeps only the last few occurrences of each trace event per host, because a custom protocol may emit one in every
+ * round.
+ */
 function lastOfEach(sentences: readonly Sentence[]): readonly Sentence[] {
   const keyOf = ({ text }: Sentence): string => text.split(" ", 2).join(" ");
   const left = new Map<string, number>();
@@ -227,7 +234,10 @@ function saidOf(host: string, effect: Effect, images: ReadonlyMap<string, string
   ];
 }
 
-/** Messages between hosts that led to the failure: the first of a kind, how many, and perhaps when the last one came. */
+/**
+ * Summarises the messages that led to the failure: one line per type and pair of hosts, with a count and optionally the
+ * last arrival.
+ */
 function talkOf(
   past: ReadonlySet<number>,
   happened: ReadonlyMap<number, Happening>,
@@ -275,7 +285,7 @@ const MISHAPS: Readonly<Record<Mishap["kind"], string>> = {
   retransmit: "is lost and retransmitted",
 };
 
-/** What faults did to what was meant for the host that failed, or came from it. */
+/** Summarises the network faults that hit messages to or from the failed host. */
 function damageOf(
   mishaps: readonly { readonly mishap: Mishap; readonly time: number; readonly cause: number }[],
   host: string | null,

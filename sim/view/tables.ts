@@ -1,4 +1,4 @@
-/** Tables of what a host has, and how they are kept as changes. */
+/** Takes snapshots of a host's disk, and stores successive snapshots as a log of changes. */
 import type { Layer } from "../disk/layers.ts";
 import type { Host } from "../world/host-types.ts";
 import type { Change } from "./recording.ts";
@@ -6,7 +6,7 @@ import type { Change } from "./recording.ts";
 const FIRST_PRINTABLE = 0x20;
 const DELETE = 0x7f;
 
-/** Everything on a host's disk, by its whole path. */
+/** Returns a description of every entry on a host's disk, keyed by its full path. */
 export function diskOf({
   disk,
 }: {
@@ -19,12 +19,12 @@ export function diskOf({
   return out;
 }
 
-/** As `durable file 200`: its state, its kind and its bytes. */
+/** Formats a disk entry as its durability, kind and size, for example `durable file 200`. */
 function printLayer({ kind, bytes, durability }: Layer): string {
   return kind === "file" ? `${durability} ${kind} ${bytes}` : `${durability} ${kind}`;
 }
 
-/** Names may have any byte: a control character is shown by its number. */
+/** Escapes control characters as `\xNN`, because a file name may contain any byte. */
 export function printable(text: string): string {
   return Array.from(text, (each) => {
     const code = each.charCodeAt(0);
@@ -32,7 +32,7 @@ export function printable(text: string): string {
   }).join("");
 }
 
-/** The tables of hosts, as what changed of them and when. */
+/** Creates a log that stores each host's snapshots as the differences from its previous snapshot. */
 export function createChanges() {
   const last = new Map<string, ReadonlyMap<string, string>>();
   const found: Record<string, Change[]> = {};

@@ -1,4 +1,4 @@
-/** A disk at a moment as a tree of lines, with what is different from an earlier one. */
+/** Converts a disk snapshot into the lines of a directory tree, and marks the changes since an earlier snapshot. */
 import type { Durability } from "../disk/layers.ts";
 import type { Table } from "./moment.ts";
 
@@ -7,13 +7,13 @@ export type TreeLine = {
   readonly depth: number;
   readonly name: string;
   readonly kind: string;
-  /** Null of what is no file. */
+  /** The file's size, or null if the entry is not a file. */
   readonly bytes: number | null;
   readonly durability: Durability;
   readonly change: "new" | "changed" | "gone" | null;
 };
 
-/** Sorted so that what is in a directory follows it. */
+/** Returns the lines of the tree, sorted so that each directory is followed by its contents. */
 export function treeOf(before: Table, now: Table): readonly TreeLine[] {
   const paths = [...new Set([...before.keys(), ...now.keys()])].toSorted((a, b) => compare(a, b));
   return paths.map((path) => {
@@ -37,7 +37,7 @@ function parentOf(path: string, paths: readonly string[]): string | null {
   return above.length === 0 ? null : above.reduce((a, b) => (a.length > b.length ? a : b));
 }
 
-/** By part, so that `a/x` stands before `a.y`. */
+/** Compares paths component by component, so that `a/x` sorts before `a.y`. */
 function compare(a: string, b: string): number {
   const [left, right] = [a.split("/"), b.split("/")];
   for (let at = 0; at < Math.min(left.length, right.length); at++) {

@@ -1,15 +1,15 @@
-/** Entries and times in words. */
+/** Formats recording entries, times and byte counts for display. */
 import type { Entry } from "./recording.ts";
 import { FATES } from "./rows.ts";
 
 const SECOND = 1_000_000;
 
-/** As `554.2 ms`, from a second on `12.345 s`. */
+/** Formats a time as `554.2 ms`, or as `12.345 s` from one second upwards. */
 export function printClock(micros: number): string {
   return micros < SECOND ? `${(micros / 1000).toFixed(1)} ms` : `${(micros / SECOND).toFixed(3)} s`;
 }
 
-/** One sentence: a host, and what it did or heard. */
+/** Describes an entry in one sentence, such as which message a host received. */
 export function sentenceOf(entry: Entry): string {
   switch (entry.kind) {
     case "message": {

@@ -1,6 +1,6 @@
 /**
- * What a server tells clients of an image is true of its disk and its commands at that moment, and a client calls an image confirmed
- * only on such a word.
+ * Checks receipts and confirmations. When a server confirms an image, the image must be on its disk and its `after`
+ * hook must have finished. A client may report a confirmation only if the server really sent one.
  */
 import { pageOf, textIn } from "../../kernel/page.ts";
 import { CONFIRMATION } from "../../kernel/relay.ts";
@@ -11,26 +11,35 @@ import { treeAt } from "../oracle/trees.ts";
 import type { Host } from "../world/host-types.ts";
 import { entryAt, type Has, OF_LIES, type Watched, type Watcher } from "./watcher.ts";
 
-/** What one process knows. */
+/** State tracked for one server process. */
 type Life = {
-  /** Paths without a tree since its start. A tree that goes later may go unnoticed. */
+  /**
+   * Paths that have had no tree since the process started. A tree that disappears later is ignored, because the server
+   * may not notice.
+   */
   readonly bare: Set<string>;
-  /** By connection and number of each open request for an index, its path. */
+  /** The path of each pending `GetIndexAt` request, by connection and request ID. */
   readonly asked: Map<string, string>;
 };
 
-/** Receipts and requests without sums are shorter, and blocks are longer. */
+/**
+ * Size limit for the frames worth decoding. Receipts and requests without checksums are smaller, and block responses
+ * are larger.
+ */
 const FRAME_BYTES_MAX = 4_096;
-/** An index ends with its id and a line feed. */
+/** Offset of the image ID from the end of an index, which ends with the ID and a newline. */
 const ID_AT = -65;
 
 export function watchAnswers({ script, world, oracle, sites, clients }: Watched, has: Has): Watcher {
   if (has("*", ...OF_LIES)) return {};
   const lives = new Map<string, Life>();
-  /** `SERVER PATH IMAGE` of each image that a server has confirmed. */
+  /** The images that servers have confirmed, keyed by server, path and image. */
   const confirmed = new Set<string>();
 
-  /** The same for each receipt. It is all that an older server can offer to a client that reaches it through a relay. */
+  /**
+   * The receipts that servers have sent, with the same keys. Through a relay, a 0.6.12 server can confirm an image only
+   * by its receipt.
+   */
   const receipts = new Set<string>();
 
   function isBare(name: string, path: string): boolean {
@@ -75,7 +84,7 @@ export function watchAnswers({ script, world, oracle, sites, clients }: Watched,
     started({ name }) {
       const site = sites.get(name);
       if (site === undefined) return;
-      // A start may not see all of a disk that fails, and ends a removal later.
+      // Skip servers whose recovery may miss part of a failing disk, or may finish a removal later.
       const isSure = !has(name, "fail") && !has("*", "config") && script.cluster.clean === undefined;
       const paths = isSure ? Array.from(clients.values(), ({ upload }) => upload.path) : [];
       const bare = new Set(paths.filter((path) => treeAt(site, path) === null));

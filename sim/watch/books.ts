@@ -1,6 +1,8 @@
 /**
- * The books of a server. Each count equals what it counts, each table names only what exists, and whatever waits has something to
- * wait for. A place or a credit that is never given back shows here at once, and to a user only after weeks.
+ * Checks a server's internal accounting: each counter matches the items that it counts, each table refers only to
+ * existing items, and everything that waits has a pending operation.
+ *
+ * A leaked slot or flow-control credit shows up here immediately, whereas a user would notice it only after weeks.
  */
 import type { VPath } from "../../kernel/ids.ts";
 import { bytesOfIndex } from "../../kernel/index/cache.ts";
@@ -14,7 +16,7 @@ type Tag = ValueOf<ValueOf<NodeState["links"]["conns"]>["calls"]>["tag"];
 type Entry = ValueOf<ValueOf<NodeState["catalog"]["bases"]>["entries"]>;
 type Download = ValueOf<NodeState["downloads"]["running"]>;
 
-/** A server, with the lists that several rules go through. */
+/** A server's state, with flattened lists that several rules share. */
 type Books = NodeState & {
   readonly waiting: readonly Waiting[];
   readonly calls: readonly Tag[];
@@ -23,7 +25,7 @@ type Books = NodeState & {
 };
 type Rules = Readonly<Record<string, (books: Books) => boolean>>;
 
-/** These hold after every step. */
+/** Rules that must hold after every step. */
 const ALWAYS: Rules = {
   "open requests": ({ links, calls }) => links.calls === calls.length,
   "dialled connections": ({ links: { conns, dialled } }) =>
@@ -137,7 +139,7 @@ const ALWAYS: Rules = {
     all(books.retention.stuck, (path) => books.retention.running.has(path)),
 };
 
-/** These hold when the servers agree, and are quiet. */
+/** Rules that must hold once the cluster has converged and is idle. */
 const AT_REST: Rules = {
   "queued uploads": ({ publish }) => publish.uploads.size === 0,
   "pending hooks": ({ hooks }) => hooks.due.length + hooks.running.size === 0,
@@ -186,7 +188,7 @@ function awaited({ waiting }: Books, kind: Waiting["kind"]): number {
   return sum(waiting, (each) => Number(each.kind === kind));
 }
 
-/** Whether a map says of each image how often the list has it. */
+/** Returns true if `counts` holds the number of occurrences of each image in `images`. */
 function isTally(counts: ReadonlyMap<string, number>, images: readonly string[]): boolean {
   const countIn = (image: string): number => sum(images, (each) => Number(each === image));
   return counts.size === new Set(images).size && all(counts, ([image, count]) => count === countIn(image));

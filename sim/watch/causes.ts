@@ -1,6 +1,6 @@
 /**
- * Problems and their causes. A server has a problem only where the script has a cause for it, has it when the cause has lasted, and
- * ends it when the cause is gone.
+ * Checks reported problems against their causes. A server reports a problem only if the script contains a cause for it,
+ * must report it once the cause has persisted, and must clear it after the cause is gone.
  */
 import type { NodeState } from "../../kernel/node.ts";
 import { NOT_TEXT } from "../disk/content.ts";
@@ -23,34 +23,34 @@ import {
   type Watcher,
 } from "./watcher.ts";
 
-/** What one process of a server has met. */
+/** State tracked for one server process. */
 type Life = {
-  /** How far its clock was off at the first look, in milliseconds. */
+  /** The server's clock error at the first poll, in milliseconds. */
   errorMs: number | null;
-  /** The mark and path of each image that it has found damaged or missing, and not fetched since. */
+  /** Images detected as damaged or missing and not yet downloaded again, keyed by trace event and path. */
   readonly found: Set<string>;
-  /** Paths whose running download has met a disk error. */
+  /** Paths whose current download has hit a disk error. */
   readonly failing: Set<string>;
-  /** Its start is over, which may resume a repair. */
+  /** True once recovery has finished. Before that, the server may resume a repair without logging a reason. */
   isUp: boolean;
-  /** By row, since when its cause is sure. */
+  /** By problem kind: the time since which its cause has certainly been present. */
   readonly since: Map<string, number>;
 };
 type Server = { readonly host: Host; readonly spec: NodeSpec; readonly life: Life };
 
 type Row = {
-  /** Without it, the problem may always come. */
+  /** Returns true if the script gives this host a cause for the problem. If absent, the problem is always allowed. */
   readonly may?: (host: string) => boolean;
-  /** The cause is there now: after so long the problem has to be, too. */
+  /** A deadline and a condition: once the condition has held for that long, the problem must be reported. */
   readonly sure?: readonly [micros: number, holds: (server: Server) => boolean];
-  /** The cause may be there although the faults are over. Without it, the problem ends. */
+  /** Returns true if the cause may persist after the faults have ended. If absent, the problem must clear. */
   readonly lasts?: (server: Server, about: string) => boolean;
 };
 
-/** A clock that is more than a minute off is a problem. */
+/** Clock errors safely above and safely below one minute, which is the threshold for reporting a problem. */
 const [FAR_MS, NEAR_MS] = [70_000, 50_000];
 const RESERVE_BYTES = 256 * 2 ** 20;
-/** Verbs after which all servers still hear each other, and their disks answer. */
+/** Verbs that leave all servers reachable and their disks responsive. */
 const GENTLE = [
   "upload",
   "read",
@@ -64,12 +64,12 @@ const GENTLE = [
   "space",
   "clock",
 ] as const;
-/** After these a server may never get what the others have. */
+/** Verbs after which a server may never obtain the same images as its peers. */
 const APART: readonly Cause[] = ["config", "reload", "keys", "put"];
-/** After these a listed server may never be heard. */
+/** Verbs after which a listed peer may stay silent for ever. */
 const UNLISTED: readonly Cause[] = ["peers", "names", "speak", "leave", "join", "secure", "clone"];
 
-/** By the beginning of what a problem is about. */
+/** Returns the rules for each kind of problem, keyed by the prefix of the problem's subject. */
 function rowsOf(cluster: Watched, has: Has): Readonly<Record<string, Row>> {
   const { script, nodes, clients, signedBy } = cluster;
   const isGentle = hasOnly(script, [...GENTLE, "join", "secure"]);
@@ -83,7 +83,7 @@ function rowsOf(cluster: Watched, has: Has): Readonly<Record<string, Row>> {
     (host: string): boolean =>
       has(host, ...causes);
   const always = (): boolean => true;
-  /** The servers that list this one, and that it lists. */
+  /** Returns the peers that this server lists and that also list it. */
   const beside = ({ spec }: Server): readonly NodeSpec[] =>
     spec.peers
       .flatMap(({ name }) => nodes.get(name) ?? [])
@@ -94,7 +94,7 @@ function rowsOf(cluster: Watched, has: Has): Readonly<Record<string, Row>> {
     [...found].some((each) => each.startsWith(mark));
   const hasFailed = ({ name }: Host, path: string): boolean =>
     failsAfter(cluster, path, imageAt(cluster, name, path));
-  /** No other image was signed for the path as late as the one that the server has. */
+  /** Returns true if the server's image was signed later than every other image for the path. */
   const hasNewest = ({ name }: Host, path: string): boolean => {
     const own = signersOf(cluster, path, imageAt(cluster, name, path) ?? "");
     const first = Math.min(...own.map((each) => signedBy(each.name)?.timestamp ?? 0));
@@ -168,7 +168,7 @@ function rowsOf(cluster: Watched, has: Has): Readonly<Record<string, Row>> {
     "damage of ": {
       may: of(...OF_DAMAGE),
       sure: [2 * SECOND, ({ life }) => hasFound(life, "image_damaged")],
-      // What could not be read is read again after an hour.
+      // The problem may persist after a read error, because the server retries the read only after an hour.
       lasts: ({ host, life }) => has(host.name, "fail") || hasFound(life, "image_damaged"),
     },
     "images of ": {
@@ -205,7 +205,7 @@ function rowsOf(cluster: Watched, has: Has): Readonly<Record<string, Row>> {
   };
 }
 
-/** After these a path has no image that was found damaged or missing. */
+/** Trace events after which a path no longer has a damaged or missing image. */
 const MENDED = ["download_done", "image_removed"];
 
 export function watchCauses(cluster: Watched, has: Has): Watcher {
@@ -236,7 +236,8 @@ export function watchCauses(cluster: Watched, has: Has): Watcher {
       if (mark === "recovered" && life !== undefined) life.isUp = true;
       const isRepair = mark === "download_started" && imageAt(cluster, name, path) === image;
       const isTold = ["image_damaged", "image_missing"].some((each) => found?.has(`${each} ${path}`));
-      // A commit that fails on lost writes may have displaced the present image, so a rollback fetches that again.
+      // A commit that fails because of lost writes may have displaced the current image, so a rollback downloads that
+      // image again.
       const mayBeDisplaced = has(name, "lose") && life?.failing.has(path) === true;
       if (
         isRepair &&

@@ -1,6 +1,6 @@
 /**
- * Bad ends need a cause. A server works on each upload that it accepts. It gives one up, and a client fails, only for something that
- * has happened.
+ * Checks that every failed upload has a cause. A server must work on each upload that it accepts, and may abort it only
+ * for a real reason. A client's result must match the reports that it received.
  */
 import { UPLOADER_DEFAULTS } from "../../kernel/client/uploader.ts";
 import { DEFAULT_LIMITS } from "../../kernel/config.ts";
@@ -26,16 +26,19 @@ import {
   type Watcher,
 } from "./watcher.ts";
 
-/** A receipt does not make up for these: the server has a newer version, or does not take this signature. */
+/**
+ * Rejection reasons that a later receipt does not cancel: the server has a newer version, or does not accept this
+ * signature.
+ */
 const LASTING = /newer|older|taken_back|canary|signature|removed|append_only|future/;
-/** After these a client may not learn of each server, or not get its index. */
+/** Faults after which a client may be unable to discover every server, or to fetch its index. */
 const UNCONFIRMABLE: readonly Cause[] = ["leave", "join", "peers", "names", "speak", "clone", ...OF_DISK];
-/** Of a bound of time: clocks may be fast. */
+/** Fraction of a timeout that the checker relies on, because a server's clock may run fast. */
 const SHARE = 0.9;
 const NO_SOURCE: readonly string[] = ["cluster_abort_no_file_source", "cant_fetch_index"];
-/** Time in which a server finds that no source has the data, if all its peers respond. */
+/** Time within which a server must find that no source has the data, if all its peers respond. */
 const SOURCELESS_MS = 15_000;
-/** Minimum time before such a download is aborted, so that gossip can announce a source. */
+/** Minimum time before a download without a source is aborted, so that gossip can still announce one. */
 const SHORTAGE_ABORT_MS = 3_000;
 const HARMLESS_TO_NETWORK: readonly Verb["kind"][] = [
   "upload",
@@ -48,15 +51,15 @@ const HARMLESS_TO_NETWORK: readonly Verb["kind"][] = [
   "run",
 ];
 
-/** What a client has told its user of its servers. */
+/** The per-server results that a client has reported to its user. */
 type Told = {
-  /** By server, the reason of each refusal that no receipt has made up for. */
+  /** By server: the reason of each rejection that no later receipt has cancelled. */
   readonly refusals: Map<string, string>;
-  /** Servers with a refusal that ends the upload badly, and those with a receipt. */
+  /** Servers whose rejection or abort makes the upload fail, and (in `received`) servers that sent a receipt. */
   readonly fatal: Set<string>;
   readonly received: Set<string>;
   readonly accepted: Set<string>;
-  /** A server has said itself that it has the image. */
+  /** True if some receipt came directly from its server instead of being forwarded. */
   isDirect: boolean;
 };
 
@@ -71,7 +74,7 @@ export function watchEndings(cluster: Watched, has: Has): Watcher {
   const { abandonMs, indexFetchMs } = { ...DEFAULT_LIMITS, ...script.cluster.limits };
   const startedAt = new Map<string, number>();
   const told = new Map<string, Told>();
-  /** Each server has one address and one machine id. */
+  /** True if each server has exactly one address and a unique machine ID. */
   const areKnown = !has("*", "clone", "names", "speak");
 
   const isResponsive =
@@ -84,7 +87,7 @@ export function watchEndings(cluster: Watched, has: Has): Watcher {
     ...script.lines.filter(({ verb }) => verb.kind === "restart").map(({ at }) => at),
   );
 
-  /** @param ms  since the download began */
+  /** Returns true if the script justifies aborting a download for this reason, `ms` milliseconds after it started. */
   function isFounded(host: string, reason: string, ms: number): boolean {
     if (reason === "cluster_abort_no_file_source") return ms >= abandonMs * SHARE;
     if (reason === "cant_fetch_index") return ms >= Math.min(abandonMs, indexFetchMs) * SHARE;
@@ -95,12 +98,15 @@ export function watchEndings(cluster: Watched, has: Has): Watcher {
     return has(host, ...OF_DISK, "space", "config", "reload");
   }
 
-  /** Clients that upload an image without having all of its files. */
+  /** Returns the clients that upload an image without having all of its files. */
   function partialUploaders(path: string, image: string): readonly ClientSpec[] {
     return signersOf(cluster, path, image).filter(({ known, part }) => known !== null || part !== null);
   }
 
-  /** A server may abort early if the uploader relies on data of the servers, and none of them has an intact copy of the image. */
+  /**
+   * Returns true if an early abort is justified: the uploader relies on data from the servers, and none of them has an
+   * intact copy.
+   */
   function isShortage(path: string, image: string, reason: string, ms: number): boolean {
     if (!NO_SOURCE.includes(reason) || ms < SHORTAGE_ABORT_MS * SHARE) return false;
     const holders = [...nodes.keys()].filter((server) => {
@@ -132,7 +138,8 @@ export function watchEndings(cluster: Watched, has: Has): Watcher {
     const lacking = [...own.fatal].find((server) => !own.received.has(server));
     if (ok && lacking !== undefined && upload.confirm === undefined)
       throw wrong(`success, but ${lacking} rejected its image`);
-    // An upload stops waiting for a server that has left the cluster; `membership.ts` checks when it may.
+    // Exempt servers that have left the cluster, because a client stops waiting for them. `membership.ts` checks that
+    // case.
     const open = [...own.accepted].find(
       (server) => !own.received.has(server) && !own.refusals.has(server) && !has(server, "leave"),
     );
@@ -151,7 +158,7 @@ export function watchEndings(cluster: Watched, has: Has): Watcher {
   }
 
   return {
-    // An upload may be given up in the step that accepts it: then the cause of that is judged.
+    // A server may abort an upload in the step that accepts it. The reason for that abort is checked separately.
     stepped(host, _, effects) {
       const open = new Map<string, string>();
       for (const effect of effects) {
@@ -178,7 +185,7 @@ export function watchEndings(cluster: Watched, has: Has): Watcher {
           `${name} aborted ${path} as ${reason} after only ${Math.round(ms)} ms`,
         );
     },
-    // Where all servers respond, a client that cannot supply the data gets its result soon.
+    // If all servers respond, a client that cannot supply the data must get its result promptly.
     looked({ name }, state) {
       if (!isResponsive) return;
       for (const { path, promised, phase } of state.downloads.running.values()) {
@@ -196,7 +203,7 @@ export function watchEndings(cluster: Watched, has: Has): Watcher {
           );
       }
     },
-    // It asks each server at least twice a minute.
+    // A client with `--confirm` polls each server at least twice a minute, so it must have exited by now.
     rests() {
       if (has("*", ...UNCONFIRMABLE)) return null;
       const waiting = [...cluster.clients.values()].find(

@@ -1,4 +1,7 @@
-/** The figures that a server at rest gives to monitoring, and the versions on its pages, which a restart must not change. */
+/**
+ * Checks the metrics of an idle server and the bytes that each download fetches. Also checks that the version history
+ * is correct and survives a restart.
+ */
 import type { NodeState } from "../../kernel/node.ts";
 import type { VPath } from "../../kernel/ids.ts";
 import { historyPagePath } from "../../kernel/page.ts";
@@ -20,16 +23,21 @@ import {
   type Watcher,
 } from "./watcher.ts";
 
-/** Of the downloads that one process has completed. */
+/** Bytes fetched and linked by the downloads that one process has completed. */
 type Moved = { fetched: number; linked: number };
 
 export function watchFigures(cluster: Watched, has: Has): Watcher {
   const { script, world, clients, nodes } = cluster;
-  /** By `SERVER PATH`, when a download has ended last, and what the next one has found there a while later. */
+  /**
+   * By server and path: when the last download finished, and the image that was in place when the next one started
+   * (null if too soon after).
+   */
   const doneAt = new Map<string, number>();
   const found = new Map<string, string | null>();
   const moved = new Map<string, Moved>();
-  /** What the last process of a server has shown; nothing where its disk was about to change that. */
+  /**
+   * The version history that each server reported before its last exit, unless a disk request was about to change it.
+   */
   const shown = new Map<string, ReadonlyMap<string, string>>();
 
   function historiesOf(host: Host): ReadonlyMap<string, HistoryPage["versions"]> {
@@ -39,7 +47,10 @@ export function watchFigures(cluster: Watched, has: Has): Watcher {
     return new Map(Array.from(paths, (path) => [path, versionsAt(path)]));
   }
 
-  /** A start reads later whether a command has failed for the present version, and a record says only "taken back" where both hold. */
+  /**
+   * Serialises each path's history for comparison. It ignores `after_failed` for the current version, which recovery
+   * loads later, and for rolled-back versions, whose records omit it.
+   */
   function textsOf(host: Host): ReadonlyMap<string, string> {
     return new Map(
       Array.from(historiesOf(host), ([path, rows]) => [
@@ -53,7 +64,7 @@ export function watchFigures(cluster: Watched, has: Has): Watcher {
     );
   }
 
-  /** A file that the version before has is linked, and not fetched. */
+  /** Checks that a download fetched only changed files. Files of the previous version must be linked instead. */
   function judgeFetched({ name }: Host, { mark, fields, path, image }: Said): void {
     const [place, now] = [`${name} ${path}`, world.timeline.now()];
     if (mark === "download_started")
@@ -70,7 +81,7 @@ export function watchFigures(cluster: Watched, has: Has): Watcher {
       );
   }
 
-  /** The first path whose page says wrongly whether the command after the swap has failed. */
+  /** Returns the first path whose history wrongly reports whether its `after` hook failed. */
   function misjudgedAt(host: Host): string | undefined {
     if (script.cluster.hooks?.timeout != null || has(host.name, ...OF_DISK)) return undefined;
     return [...historiesOf(host)].find(([path, rows]) =>
@@ -80,7 +91,7 @@ export function watchFigures(cluster: Watched, has: Has): Watcher {
     )?.[0];
   }
 
-  /** By metric, the least and the most that it may say. */
+  /** Returns the permitted minimum and maximum of each metric. */
   function expected(host: Host): Readonly<Record<string, readonly [number, number]>> {
     const exactly = (count: number) => [count, count] as const;
     const { problems = [] } = pageAt(host, "/status/") as { readonly problems?: readonly unknown[] };
@@ -105,9 +116,9 @@ export function watchFigures(cluster: Watched, has: Has): Watcher {
   return {
     started: ({ name }) => void moved.set(name, { fetched: 0, linked: 0 }),
     ending(host) {
-      if (host.station.state === "closed") return; // it has not read its disk
+      if (host.station.state === "closed") return; // recovery has not finished
       shown.delete(host.name);
-      // The result of a commit that has ended on the disk may still wait for the server's next turn.
+      // A commit may have finished on disk while its result is still waiting for the server's next tick.
       const state: Partial<NodeState> | null = host.inspect();
       const downloads = [...(state?.downloads?.running.values() ?? [])];
       if (downloads.some(({ phase }) => phase.kind === "committing")) return;

@@ -1,6 +1,8 @@
 /**
- * Replaced trees stay at least as long as is promised. A kept version goes only when enough newer ones stay, and is on the disk
- * until then, whatever a start has met. Any other replaced tree stays whole for the programs that still read it.
+ * Checks that replaced trees are not deleted too early.
+ *
+ * A retained version stays on disk, even across restarts, until enough newer versions are retained. Any other replaced
+ * tree stays intact for a grace period, for applications that are still reading it.
  */
 import { versionOf } from "../../kernel/catalog/version.ts";
 import { DEFAULT_LIMITS } from "../../kernel/config.ts";
@@ -17,7 +19,10 @@ import type { Host } from "../world/host-types.ts";
 import { MILLISECOND, SECOND } from "../world/timeline.ts";
 import { type Has, OF_DISK, signersOf, type Watched, type Watcher } from "./watcher.ts";
 
-/** `asked`: its record may be on the disk, or not; `dropped`: it is being deleted. */
+/**
+ * A retained version. Its `record` is `asked` while it may or may not be on disk, and `dropped` while it is being
+ * deleted.
+ */
 type Kept = Signed & {
   readonly path: VPath;
   readonly isTakenBack: boolean;
@@ -25,22 +30,22 @@ type Kept = Signed & {
 };
 
 type Server = {
-  /** By stage. */
+  /** The retained versions, by stage name. */
   readonly kept: Map<string, Kept>;
-  /** Requests of this process that change what it keeps. */
+  /** This process's pending disk requests that change the retained versions. */
   readonly asked: Map<number, DiskRequest>;
-  /** By stage, when this process has put an image in the place of another tree. */
+  /** By stage name: the time at which this process committed an image, replacing the previous tree. */
   readonly replaced: Map<string, { readonly path: string; readonly at: number }>;
-  /** Versions of a path that stay, and that number before the last reload. */
+  /** The number of versions to retain per path, and (in `before`) its value before the last reload. */
   most: number;
   before: { readonly most: number; readonly until: number };
-  /** Images whose downloads have ended in this step; null: the step ends a start. */
+  /** The images whose downloads ended in this step, or null if this step completes recovery. */
   ended: string[] | null;
 };
 
-/** A lower `keep-versions` deletes nothing for a minute, unless a new version comes. */
+/** After `keep-versions` is lowered, a server deletes nothing for a minute unless a new version arrives. */
 const LOWERED = 55 * SECOND;
-/** Of more replaced trees of one path the oldest go at once. */
+/** If a path has more replaced trees than this, the oldest are deleted without a grace period. */
 const OLD_TREES_MAX = 8;
 
 export function watchKept(cluster: Watched, has: Has): Watcher {
@@ -51,7 +56,7 @@ export function watchKept(cluster: Watched, has: Has): Watcher {
   const grace = 0.95 * (graceMs - 1) * MILLISECOND;
   const isCleaned = script.cluster.clean !== undefined || has("*", "config");
 
-  /** A canary release goes on only after this server, and its image has just come there. */
+  /** Returns true if this server is a canary for the image and has just committed it. */
   function isTriedAt(name: string, path: string, image: string): boolean {
     const [only, other] = signersOf(cluster, path, image);
     const isBack = [...cluster.clients.values()].some(({ canary }) => canary?.before === image);
@@ -74,7 +79,7 @@ export function watchKept(cluster: Watched, has: Has): Watcher {
         each.path === kept.path && each.record !== "dropped" && !each.isTakenBack && isLess(kept, each),
     );
     const isSoon = ended.length === 0 && world.timeline.now() < before.until;
-    // A version that is tried pushes none out: it may be taken back.
+    // A version under canary test must not evict a retained version, because it may be rolled back.
     const tried = most > 0 && ended.some((image) => isTriedAt(name, kept.path, image)) ? 1 : 0;
     const least = isSoon ? Math.max(most, before.most) : most + tried;
     if (newer.length < least)
@@ -104,7 +109,7 @@ export function watchKept(cluster: Watched, has: Has): Watcher {
     if (isDone && kept?.record === "asked") kept.record = "written";
   }
 
-  /** The first version that was written down and is not on the disk. */
+  /** Returns the first retained version that was recorded but is missing from the disk. */
   function missingAt({ name, disk }: Host): Kept | undefined {
     const site = sites.get(name);
     if (site === undefined) return undefined;

@@ -1,6 +1,8 @@
 /**
- * A download takes the time that its lines need, and a known time more for each connection that breaks. Judged in scripts that have
- * no other faults: elsewhere the bound of convergence is the only one, and hides lost minutes.
+ * Checks that a download takes no longer than its links require, plus a fixed allowance for each broken connection.
+ *
+ * The check applies only to scripts with no other faults. Without it, the only limit would be the convergence deadline,
+ * which is loose enough to hide minutes of delay.
  */
 import { DEFAULT_LIMITS } from "../../kernel/config.ts";
 import { Violation } from "../oracle/oracle.ts";
@@ -9,15 +11,18 @@ import { deedOf, type Verb } from "../script/script.ts";
 import { MILLISECOND, SECOND } from "../world/timeline.ts";
 import { contentAt, hasOnly, type Watched, type Watcher } from "./watcher.ts";
 
-/** What each break may cost: the pause before the next attempt; a request without an answer; the supervisor and a round. */
+/**
+ * Time allowed per fault: the reconnect delay for `reset`, a request timeout as well for `halve`, and the supervisor
+ * delay and a gossip round for `restart`.
+ */
 const BREAKS: Readonly<Partial<Record<Verb["kind"], number>>> = {
   reset: 2 * DEFAULT_LIMITS.retryMs * MILLISECOND,
   halve: (DEFAULT_LIMITS.requestMs + 2 * DEFAULT_LIMITS.retryMs) * MILLISECOND,
   restart: 5 * SECOND,
 };
-/** For the index, the stage and the commit. */
+/** Fixed allowance for fetching the index, creating the stage and committing. */
 const BEGIN_AND_END = 1.5 * SECOND;
-/** Frames, repeated packets, and blocks that were on a line when it broke. */
+/** Factor for framing, retransmissions, and blocks that were in flight when a connection broke. */
 const OVERHEAD = 1.3;
 
 export function watchLostTime(cluster: Watched): Watcher {
@@ -27,7 +32,7 @@ export function watchLostTime(cluster: Watched): Watcher {
   const uploads = deeds.filter((deed) => deed.kind === "upload");
   const isPlain =
     hasOnly(script, ["upload", "rate", "run", "look", "disable", "reset", "halve", "restart", "cut"]) &&
-    // A client may reach only some servers.
+    // Allow cuts only between the client and servers that are not its entry points.
     deeds.every(
       (deed) =>
         deed.kind !== "cut" ||
@@ -39,12 +44,12 @@ export function watchLostTime(cluster: Watched): Watcher {
     uploads[0]?.canary === undefined;
   if (!isPlain) return {};
   const lost = deeds.reduce((sum, { kind }) => sum + (BREAKS[kind] ?? 0), 0);
-  /** By server, its download. */
+  /** The download in progress on each server. */
   const running = new Map<string, { readonly bytes: number; readonly since: number }>();
-  /** In bytes a second, of all lines that there have been. */
+  /** The lowest upload and download bandwidth of any link so far, in bytes per second. */
   let [up, down] = [uploadRate, downloadRate];
 
-  /** One slow line may have to give the image to every server. */
+  /** Returns the time limit for a download, assuming that the slowest uplink must send the image to every server. */
   function boundOf(bytes: number): number {
     for (const { station } of world.hosts()) {
       up = Math.min(up, station.up.bitsPerSecond / 8);

@@ -1,6 +1,6 @@
 /**
- * A waiting client follows the membership of its cluster: it stops waiting for a server that every peer list has dropped, never for one
- * that is still listed, and does not describe a stopped server as fetching.
+ * Checks that a waiting client tracks cluster membership. It stops waiting for a server that no peer list names, keeps
+ * waiting for a server that is still listed, and does not report a stopped server as fetching.
  */
 import { keyOf, type VPath } from "../../kernel/ids.ts";
 import type { NodeState } from "../../kernel/node.ts";
@@ -10,15 +10,17 @@ import type { ClientSpec, NodeSpec } from "../run/participants.ts";
 import { SECOND } from "../world/timeline.ts";
 import { type Has, hasOnly, OF_LIES, type Watched, type Watcher } from "./watcher.ts";
 
-/** Two surveys of a small cluster, with their timeouts and the pause between them. */
+/**
+ * Time allowed to notice a departure: two surveys of a small cluster, with their timeouts and the pause between them.
+ */
 const DEPARTURE_NOTICED = 40 * SECOND;
-/** One poll and its timeout. */
+/** Time allowed to notice that a server is down: one poll and its timeout. */
 const OUTAGE_NOTICED = 10 * SECOND;
 
 type Progress = Extract<Report, { type: "progress" }>;
 
 export function watchMembership(cluster: Watched, has: Has): Watcher {
-  // With these causes an address or a machine id does not identify a server.
+  // Skip scripts in which an address or a machine ID may not identify a single server.
   if (has("*", ...OF_LIES, "clone", "names", "speak")) return {};
   const { script, world, nodes } = cluster;
   const isNetworkHealthy = hasOnly(script, [
@@ -33,10 +35,10 @@ export function watchMembership(cluster: Watched, has: Has): Watcher {
   ]);
   /** By server and client address: the peers that the server named when it accepted the upload, and has listed ever since. */
   const named = new Map<string, Map<string, Set<string>>>();
-  /** By client: the servers whose acceptance it received, and those that it has reported as departed. */
+  /** By client: the servers that accepted its upload, and the servers that it has reported as departed. */
   const accepting = new Map<string, Set<string>>();
   const departed = new Map<string, Set<string>>();
-  /** When each condition that must not last was first observed. */
+  /** By client: the time at which each condition that must be temporary was first observed. */
   const firstSeen = new Map<string, Map<string, number>>();
 
   const isRunning = (name: string): boolean => world.host(name)?.state() === "running";
@@ -73,7 +75,7 @@ export function watchMembership(cluster: Watched, has: Has): Watcher {
     };
     const all = [...nodes.values()];
     const stopped = all.filter((server) => !isRunning(server.name));
-    // A server that is down or too old cannot report that it has removed another.
+    // A server that is down or runs 0.6.12 cannot report that it has removed a peer.
     const canTell = stopped.length === 1 && all.every(({ isOld }) => isOld !== true);
     const isConnected = all.some((each) => isRunning(each.name) && accepting.get(name)?.has(each.address));
     for (const server of stopped) {
@@ -101,7 +103,7 @@ export function watchMembership(cluster: Watched, has: Has): Watcher {
       const peers = new Set<string>(configured.map(({ address }) => address));
       const byClient = named.get(host.name) ?? new Map<string, Set<string>>();
       const client = fields["client"].replace(/:\d+$/, "");
-      // The client may have received only one of several acceptances.
+      // Intersect the peer sets, because the client may have received only one of several acceptances.
       const earlier = byClient.get(client) ?? peers;
       named.set(host.name, byClient.set(client, new Set([...peers].filter((each) => earlier.has(each)))));
     },
@@ -114,7 +116,8 @@ export function watchMembership(cluster: Watched, has: Has): Watcher {
     reported(client, report) {
       const add = (sets: Map<string, Set<string>>, address: string): void =>
         void sets.set(client.name, (sets.get(client.name) ?? new Set<string>()).add(address));
-      // Servers that leave together are reported one after the other, so the check waits for the next report.
+      // Servers that leave together are reported one at a time, so defer the check until the next report of another
+      // type.
       if (report.type !== "membership") checkDepartures(client);
       else if (report.change === "left" && report.server.address !== null)
         add(departed, report.server.address);

@@ -1,13 +1,18 @@
-/** One reachable server is enough for `--confirm`: once all servers have the image, a client that reaches its entry point stops waiting. */
+/**
+ * Checks that one reachable server is enough for `--confirm`: once all servers have the image, a client that can reach
+ * its entry point must stop waiting.
+ */
 import { Violation } from "../oracle/oracle.ts";
 import { imageAt } from "../run/histories.ts";
 import { deedOf } from "../script/script.ts";
 import { SECOND } from "../world/timeline.ts";
 import type { Watched, Watcher } from "./watcher.ts";
 
-/** A survey with its direct timeout, then the longest backoff between two relayed polls. */
+/**
+ * Time allowed for confirmation: a survey with its direct timeout, then the longest backoff between two relayed polls.
+ */
 const CONFIRM_TIME = 25 * SECOND;
-/** Scripts with other verbs have faults that may delay a confirmation for good reasons. */
+/** The verbs that this check supports. Other verbs inject faults that may legitimately delay a confirmation. */
 const VERBS: readonly string[] = ["upload", "read", "cut", "secure", "run"];
 
 export function watchRelayedConfirm(cluster: Watched): Watcher {

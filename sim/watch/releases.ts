@@ -1,6 +1,8 @@
 /**
- * What commands are told, and what follows from their ends. A canary release goes on only past servers whose commands are content, and
- * fails only for a server that has had trouble.
+ * Checks the arguments that hooks receive, and the effect of their results on canary releases.
+ *
+ * A release advances only after the hooks of the earlier canary servers have passed, and fails only if the server that
+ * it blames really had a failure.
  */
 import type { HookRun } from "../../kernel/effect.ts";
 import { utf8Decode } from "../../kernel/text.ts";
@@ -13,7 +15,7 @@ import { contentAt, type Has, OF_DISK, OF_LIES, signersOf, type Watched, type Wa
 const TROUBLES = ["hook_failed", "download_aborted", "upload_refused"];
 const CHANGES = ["added", "removed", "changed"];
 
-/** How many files and links there are for each of `CHANGES`. */
+/** Returns the numbers of added, removed and changed files and links, in the order of `CHANGES`. */
 function changesBetween(old: Content, content: Content): readonly number[] {
   const isLeaf = (tree: Content, path: string): boolean =>
     (tree.get(path)?.kind ?? "directory") !== "directory";
@@ -30,23 +32,30 @@ export function watchReleases(cluster: Watched, has: Has): Watcher {
   if (has("*", ...OF_LIES, "clone", "swap")) return {};
   const { nodes, script } = cluster;
   const hasAfter = script.cluster.hooks?.after != null && !has("*", ...OF_DISK, "config", "reload");
-  /** `SERVER PATH IMAGE`, where that server has had trouble, and where its command after the swap has ended well. */
+  /** Versions that had a failure, and versions whose `after` hook passed, keyed by server, path and image. */
   const [troubled, content] = [new Set<string>(), new Set<string>()];
-  /** By `SERVER OP`. */
+  /** The running hooks, by server and operation ID. */
   const running = new Map<string, HookRun>();
-  /** By `SERVER PATH IMAGE`, what it has replaced in this process, without versions whose command never began, until its command begins. */
+  /**
+   * The previous version that each pending `after` hook should receive, by server, path and image. It skips versions
+   * whose hook never started.
+   */
   const replaced = new Map<string, string | null>();
-  /** The same keys, where the command has begun in this process and has not failed. */
+  /** Versions whose `after` hook has started in this process and has not failed, by server, path and image. */
   const begun = new Set<string>();
-  /** By `SERVER PATH`, what was there when the last download began. */
+  /** By server and path: the image that was in place when the last download started. */
   const before = new Map<string, string | null>();
-  /** Servers that a step has named as the cause of a failure: the same step may have their trouble later. */
+  /**
+   * Servers blamed for a failed release in this step. They are checked at the end of the step, because the failure may
+   * be logged later in it.
+   */
   let blamed: { readonly server: string; readonly path: string; readonly image: string }[] = [];
 
   function judgeTurn({ name }: Host, path: string, image: string): void {
     const [only, other] = signersOf(cluster, path, image);
     const steps = only?.upload.canary ?? [];
-    // The way back of a later release has no plan.
+    // Skip images that are uploaded twice or are the rollback target of a later release, because a rollback has no
+    // canary plan.
     const isOnce =
       other === undefined && [...cluster.clients.values()].every((each) => each.canary?.before !== image);
     if (!hasAfter || !isOnce) return;
@@ -60,7 +69,8 @@ export function watchReleases(cluster: Watched, has: Has): Watcher {
   function replace(place: string, image: string, old: string | null): void {
     const skipped = replaced.get(`${place} ${old}`);
     replaced.delete(`${place} ${old}`);
-    // The command of the version before may be owed from before a start, or for a new signature.
+    // The previous version's hook may still be pending from before a restart or for a new signature, so the expected
+    // value is unknown.
     if (skipped === undefined && !begun.has(`${place} ${old}`) && old !== null)
       replaced.delete(`${place} ${image}`);
     else replaced.set(`${place} ${image}`, skipped === undefined || skipped === image ? old : skipped);
@@ -78,7 +88,10 @@ export function watchReleases(cluster: Watched, has: Has): Watcher {
       );
   }
 
-  /** After a start the index of a replaced version may be gone: then all counts as added. */
+  /**
+   * Checks the list of changes that a hook receives. After a restart, the old index may be gone, and every file then
+   * counts as added.
+   */
   function judgeChanges({ name }: Host, { event, place: { path }, image, old, changes }: HookRun): void {
     const words = (utf8Decode(changes) ?? "").match(/^\w+/gm) ?? [];
     const told = CHANGES.map((word) => words.filter((each) => each === word).length).join();

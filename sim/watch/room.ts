@@ -1,7 +1,9 @@
 /**
- * The reserve of a disk stays free, and an image that fits is taken. A disk of a script says the same at each look, whatever was
- * written: so the downloads between two looks share what is free beyond the reserve. Their use is measured on the disk, as the size
- * of new inodes, so that it includes the copies that a server does not report.
+ * Checks that downloads leave the disk reserve free, and that a server accepts an image that fits.
+ *
+ * A simulated disk reports the same free space at every measurement, regardless of writes. The downloads between two
+ * measurements therefore share the space beyond the reserve. Their usage is measured as the size of new inodes, so it
+ * includes copies that the server does not report.
  */
 import { type Content, contentBytes } from "../disk/content.ts";
 import { IMAGES } from "../network/addresses.ts";
@@ -14,33 +16,35 @@ const RESERVE_BYTES = 256 * 2 ** 20;
 const PAGE_BYTES = 4_096;
 
 type Download = {
-  /** A repair may use the reserve, and so may a version that is smaller than the one that it replaces. */
+  /**
+   * True if the download may use the reserve, because it is a repair or is smaller than the version that it replaces.
+   */
   readonly isExempt: boolean;
-  /** Files that existed when it began. */
+  /** The inodes that existed when the download started. */
   readonly inodes: ReadonlySet<number>;
-  /** The look after which it began. */
+  /** Sequence number of the last free space measurement before the download started. */
   readonly look: number;
-  /** The most and the least bytes that were free beyond the reserve since then. */
+  /** Maximum and minimum free bytes beyond the reserve since the download started. */
   most: number;
   least: number;
 };
 
 type Disk = {
   looks: number;
-  /** Beyond the reserve; below 0 where the reserve of the images or of the database is not free. */
+  /** Free bytes beyond the reserve. It is negative if the image disk or the database disk is below its reserve. */
   spare: number;
-  /** The same of the images alone. */
+  /** Free bytes beyond the reserve on the image disk alone. */
   images: number;
-  /** Of downloads that have begun and ended since the last look. */
+  /** Bytes written by the downloads that started and finished since the last measurement. */
   written: number;
-  /** Files that were charged to a download. Another one may link them. */
+  /** Inodes already charged to a download. Another download may link them at no cost. */
   readonly charged: Set<number>;
-  /** By path, the room that downloads may have been given, and that the last look has not seen. */
+  /** By path: space that downloads may have reserved, and that the last measurement does not reflect. */
   readonly wanted: Map<string, number>;
   readonly downloads: Map<string, Download>;
 };
 
-/** Sizes by inode of the files whose path below the images directory has this prefix. */
+/** Returns the size of each file whose path in the images directory has this prefix, by inode. */
 function filesOf(host: Host, prefix: string): ReadonlyMap<number, number> {
   const sizes = new Map<number, number>();
   for (const [path, entry] of host.disk.tree(IMAGES))

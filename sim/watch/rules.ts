@@ -1,6 +1,8 @@
 /**
- * A change of keys or of the configuration holds at once. An upload that begins after it is accepted, or refused, by the files of
- * its server as they are then; `oracle/` cannot know which rules have judged an upload, and allows either.
+ * Checks that a change of keys or configuration takes effect immediately: an upload that starts afterwards is accepted
+ * or rejected under the new rules.
+ *
+ * The black-box checkers cannot tell which rules applied to an upload, so they allow both.
  */
 import type { Effect } from "../../kernel/effect.ts";
 import type { Event } from "../../kernel/event.ts";
@@ -13,20 +15,20 @@ import type { ClientSpec, NodeSpec } from "../run/participants.ts";
 import type { Host } from "../world/host-types.ts";
 import { type Has, OF_LIES, signersOf, type Watched, type Watcher } from "./watcher.ts";
 
-/** The files of all servers when a client began, and what their clocks showed. */
+/** The configuration and wall clock of every server at the time that a client started. */
 type Begun = ReadonlyMap<string, { readonly spec: NodeSpec; readonly wall: number }>;
 
-/** What a process was told last of its directory. */
+/** The directory configuration that a server process last received. */
 type Told = {
   root: string | undefined;
-  /** No user may read it. */
+  /** True if no user may read the directory. */
   isLocked: boolean;
-  /** Connections of users, and their requests since then. */
+  /** Connections from users, and the read requests that they have sent since the directory was locked. */
   readonly users: Set<number>;
   readonly asked: Set<string>;
 };
 
-/** A server compares the end of a key with the clock of its last round. */
+/** Tolerance for key expiry, because a server compares it with the time of its last gossip round. */
 const ROUND_MS = 3_000;
 
 export function watchRules(cluster: Watched, has: Has): Watcher {
@@ -35,7 +37,10 @@ export function watchRules(cluster: Watched, has: Has): Watcher {
   const begun = new Map<string, Begun>();
   const told = new Map<string, Told>();
 
-  /** Undefined where the files of the server have changed since the client began. */
+  /**
+   * Returns the rules that apply to a client's upload, or undefined if the server's configuration has changed since the
+   * client started.
+   */
   function rulesFor({ name }: Host, client: ClientSpec): ReturnType<Begun["get"]> {
     const then = begun.get(client.name)?.get(name);
     return then?.spec === nodes.get(name) && !has(name, "clock") ? then : undefined;
@@ -76,7 +81,7 @@ export function watchRules(cluster: Watched, has: Has): Watcher {
       );
   }
 
-  /** Of other servers a server takes what was signed while the key counted. */
+  /** Checks that a version accepted from a peer was signed while its key was valid. */
   function judgeLearnt(host: Host, signers: readonly ClientSpec[], timestamp: number): void {
     const mayCount = (client: ClientSpec): boolean =>
       rulesFor(host, client)?.spec.keys.some(
@@ -103,7 +108,7 @@ export function watchRules(cluster: Watched, has: Has): Watcher {
       );
   }
 
-  /** Of a server whose directory no user may read. */
+  /** Checks that a server whose directory is locked responds to users' read requests only with errors. */
   function judgeReading(
     { name }: Host,
     { users, asked }: Told,
@@ -134,7 +139,7 @@ export function watchRules(cluster: Watched, has: Has): Watcher {
         own.isLocked = event.settings?.enforceDownloadKeys.includes(KEY) ?? own.isLocked;
         if (!own.isLocked) own.asked.clear();
       }
-      // A start ends first with the directories that it has begun with.
+      // Skip a starting server, which finishes recovery with the directories that it started with.
       if (host.station.state !== "up") return;
       for (const effect of effects) if (effect.kind === "disk") judgeRequest(host, effect.request);
       const isClosed = nodes.get(host.name)?.security?.mode === "closed";

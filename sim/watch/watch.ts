@@ -1,4 +1,4 @@
-/** All watchers of a run, as one. A new watcher joins by its name in the list. */
+/** Creates the white-box checkers of a run and dispatches events to them. To add a checker, append it to `WATCHERS`. */
 import type { Effect } from "../../kernel/effect.ts";
 import type { Event } from "../../kernel/event.ts";
 import type { NodeState } from "../../kernel/node.ts";
@@ -33,18 +33,26 @@ const WATCHERS: readonly ((cluster: Watched, has: Has) => Watcher)[] = [
   watchRules,
 ];
 
-/** Larger clusters are run to be measured, and a look at one server takes as long as it has peers. */
+/**
+ * The checkers are disabled in larger clusters, which are benchmarks, because the cost of polling a server grows with
+ * its number of peers.
+ */
 const SERVERS_MAX = 20;
-/** A server retries what its disk has refused within a minute, and takes an image again that it has given up after two. */
+/**
+ * Time allowed for problems to clear. A server retries a failed disk request within one minute, and an aborted image
+ * after two.
+ */
 const SETTLED = 135 * SECOND;
 const SETTLE_STEP = 3 * SECOND;
 
 export type Watch = Required<Pick<Watcher, "started" | "ending" | "stepped" | "reported">> & {
-  /** Goes on for as long as something is wrong at these servers that may still end. */
+  /**
+   * Continues the run until the checkers find no violation on these servers, and fails if one persists for too long.
+   */
   settle(hosts: readonly Host[], when: "healed" | "rests"): void;
 };
 
-/** @param speaks  the servers are the kernel's */
+/** @param speaks  true if the servers run Ciruela's kernel */
 export function createWatch(cluster: Watched, speaks: boolean): Watch {
   const { script, world, nodes, hostile } = cluster;
   const has = causesIn(script);
@@ -98,7 +106,7 @@ export function createWatch(cluster: Watched, speaks: boolean): Watch {
   };
 }
 
-/** Null unless the server has read its disks, and is not about to end. */
+/** Returns the server's state, or null unless it has finished recovery and is not stopping. */
 function stateOf(host: Host): NodeState | null {
   const state: Partial<NodeState> | null = host.inspect();
   return state?.life?.phase === "running" ? (state as NodeState) : null;

@@ -1,6 +1,9 @@
 /**
- * Watchers are judges that know the script and the files of each server, and may look into a server. So they can ask for a cause:
- * they judge what must happen at least, where the judges of `oracle/` know what may happen at most.
+ * The interface and shared helpers of the white-box checkers, which can see the script, each server's configuration and
+ * its internal state.
+ *
+ * Black-box checkers verify that nothing forbidden happens. White-box checkers also verify that required actions do
+ * happen, and that each reported failure has a cause.
  */
 import type { VPath } from "../../kernel/ids.ts";
 import type { Effect } from "../../kernel/effect.ts";
@@ -17,27 +20,33 @@ import { deedOf, type Script, type Verb } from "../script/script.ts";
 import type { Host } from "../world/host-types.ts";
 import type { World } from "../world/world.ts";
 
-/** A watcher has the handlers that it needs, and throws `Violation` from them. A server that lies is not watched. */
+/**
+ * A white-box checker implements the handlers that it needs, and throws `Violation` from them. Byzantine servers are
+ * not checked.
+ */
 export type Watcher = Partial<{
-  /** The process of a server or client begins. */
+  /** Called when a server or client process starts. */
   started(host: Host): void;
-  /** The process of a server is about to end. */
+  /** Called just before a server process exits. */
   ending(host: Host): void;
-  /** A server was told of an event, and wants these effects. */
+  /** Called after a server has handled an event and returned its effects. */
   stepped(host: Host, event: Event, effects: readonly Effect[]): void;
-  /** A mark in the log of a server, before the watchers hear of its step. */
+  /** Called for each trace event that a server logs, before `stepped` is called for the same step. */
   said(host: Host, said: Said): void;
-  /** About once a second, of a server that has read its disks. */
+  /** Called about once a second for each server that has finished recovery. */
   looked(host: Host, state: NodeState): void;
-  /** A client tells its user something. */
+  /** Called for each report that a client makes to its user. */
   reported(client: ClientSpec, report: Report): void;
-  /** The faults are over, and each server has what it must. What is wrong with one of them then may take a while to end. */
+  /**
+   * Called after the faults have ended and the servers have converged. A returned violation fails the run only if it
+   * persists.
+   */
   healed(host: Host, state: NodeState): Violation | null;
-  /** The same where the servers also agree in everything, and are quiet. */
+  /** Like `healed`, but called only once the cluster is also quiescent. */
   rests(host: Host, state: NodeState): Violation | null;
 }>;
 
-/** `path`, `image` and `reason` are empty where the mark has none. */
+/** A trace event. `path`, `image` and `reason` are copied from `fields`, and are empty if it does not have them. */
 export type Said = {
   readonly mark: string;
   readonly fields: TraceFields;
@@ -46,7 +55,7 @@ export type Said = {
   readonly reason: string;
 };
 
-/** The cluster that is watched. */
+/** The parts of the cluster that white-box checkers can inspect. */
 export type Watched = {
   readonly script: Script;
   readonly world: World;
@@ -58,17 +67,24 @@ export type Watched = {
   readonly signedBy: (client: string) => Signed | null;
 };
 
-/** The verbs, and faults that are a verb with an option: another disk, a full one, the id of another machine, damaged messages. */
+/**
+ * A script verb, or a special case of one: a replaced disk (`swap`), a full disk, a cloned machine ID, or corrupted
+ * messages (`flip`).
+ */
 export type Cause = Verb["kind"] | "swap" | "full" | "clone" | "flip";
 
-/** Whether the script has one of these for a host at any time; `*`: for any host. */
+/**
+ * Returns true if the script contains any of these causes for the host, at any time. The host `*` matches every host.
+ */
 export type Has = (host: string, ...causes: readonly Cause[]) => boolean;
 
-/** After these a disk may not have what its server has written. */
+/** Faults after which a disk may no longer hold the data that the server wrote. */
 export const OF_DAMAGE: readonly Cause[] = ["fail", "lose", "rot", "edit", "remove", "swap", "put"];
-/** After these a server may be unable to use or change what it has stored. A mount hides files, but damages none. */
+/**
+ * Faults after which a server may be unable to use or change its stored data. A mount hides files, but damages none.
+ */
 export const OF_DISK: readonly Cause[] = [...OF_DAMAGE, "mount"];
-/** After these a server may have heard what no server has said. */
+/** Faults after which a server may receive messages that no honest server sent. */
 export const OF_LIES: readonly Cause[] = ["betray", "flip"];
 
 export function causesIn({ lines }: Script): Has {
@@ -93,12 +109,12 @@ function specialOf(deed: Verb): readonly Cause[] {
   return [];
 }
 
-/** Whether the script has no other verbs than these. */
+/** Returns true if the script uses only these verbs. */
 export function hasOnly({ lines }: Script, kinds: readonly Verb["kind"][]): boolean {
   return lines.every(({ verb }) => kinds.includes(deedOf(verb).kind));
 }
 
-/** The images that a server has and fetches at a path. Another protocol has none. */
+/** Returns the committed and pending images at a path in a server's catalog. Both are null for a custom protocol. */
 export function entryAt(
   state: Partial<NodeState> | null,
   path: string,
@@ -108,7 +124,7 @@ export function entryAt(
   return { committed: entry?.committed?.image ?? null, promised: entry?.promised?.image ?? null };
 }
 
-/** The clients that have signed an image for a path. */
+/** Returns the clients that have signed this image for the path. */
 export function signersOf(
   { clients, signedBy }: Watched,
   path: string,
@@ -123,14 +139,14 @@ export function contentAt({ oracle }: Watched, path: string, image: string | nul
   return (image === null ? null : oracle.readings.contentOf(path, image)) ?? new Map();
 }
 
-/** Whether the command after the swap fails for an image, each time that it runs. */
+/** Returns true if the script makes the `after` hook always fail for this image. */
 export function failsAfter(cluster: Watched, path: string, image: string | null): boolean {
   const entry = contentAt(cluster, path, image).get("number");
   const number = entry?.kind === "file" ? Number(utf8Decode(entry.bytes)) : NaN;
   return cluster.script.cluster.hooks?.after?.includes(number) === true;
 }
 
-/** Null where the server has none. */
+/** Reads and parses a server's status endpoint. Returns null if the server does not serve it. */
 export function pageAt(host: Host, path: string): unknown {
   const body = host.station.ear.page(path);
   return body === null ? null : JSON.parse(utf8Decode(body) ?? "null");

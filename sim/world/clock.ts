@@ -1,30 +1,32 @@
 /**
- * The clocks of one host. Both run from one quartz, which may be fast or slow; the wall clock can also be set, and the
- * monotonic one begins anew with each process.
+ * The wall clock and the monotonic clock of one simulated host.
+ *
+ * Both clocks share one oscillator, which may drift. The wall clock can also be stepped, and the monotonic clock
+ * restarts at zero with each process.
  */
 import type { MonoMs, Now, UnixMs } from "../../kernel/ids.ts";
 import { MILLISECOND, type Timeline } from "./timeline.ts";
 
-/** What the wall clocks of an undisturbed world show when it begins. */
+/** The true wall-clock time at the start of every simulation. */
 export const WALL_ZERO_MS = 1_700_000_000_000;
-const TIMER_MS_MIN = 1; // a timer of Node never rings sooner
+const TIMER_MS_MIN = 1; // A Node.js timer never fires sooner than this.
 
 export type HostClock = {
   now(): Now;
-  /** A process begins: its monotonic clock is at zero, and its alarm is off. */
+  /** Resets the monotonic clock to zero and cancels the alarm, for a new process. */
   boot(): void;
-  /** Sets the wall clock forward or back. */
+  /** Steps the wall clock forwards or backwards. */
   stepWall(ms: number): void;
-  /** Parts per million by which both clocks are fast, from here on; above -1,000,000. */
+  /** Sets the drift of both clocks in parts per million. Positive is fast, and the value must be above -1,000,000. */
   setDrift(ppm: number): void;
-  /** How far the wall clock is ahead of the true time. */
+  /** Returns how far the wall clock is ahead of the true time. */
   errorMs(): number;
   setAlarm(at: MonoMs, ring: () => void): void;
 };
 
 export function createClock(timeline: Timeline): HostClock {
   let since = 0;
-  let base = 0; // local microseconds at `since`
+  let base = 0; // local time in microseconds at the virtual time `since`
   let drift = 0;
   let bootAt = 0;
   let wallOffset = 0;
@@ -40,7 +42,7 @@ export function createClock(timeline: Timeline): HostClock {
     return Math.floor((local(time) - bootAt) / MILLISECOND);
   }
 
-  /** The first moment at which the monotonic clock shows `mono`. */
+  /** Returns the earliest virtual time at which the monotonic clock reads `mono`. */
   function dueAt(mono: number): number {
     const ahead = mono * MILLISECOND + bootAt - base;
     let time = since + Math.ceil((ahead * 1_000_000) / (1_000_000 + drift));
@@ -52,7 +54,7 @@ export function createClock(timeline: Timeline): HostClock {
     if (alarm === null || !Number.isFinite(alarm.at)) return;
     const soonest = timeline.now() + TIMER_MS_MIN * MILLISECOND;
     const due = Math.max(dueAt(alarm.at), soonest);
-    // An entry that is too early finds that out; one that is too late would not.
+    // Keep an earlier timer, because it re-arms itself if it fires too soon. A later one would miss the deadline.
     if (armedFor !== null && armedFor <= due) return;
     armedFor = due;
     timeline.at(due, () => {

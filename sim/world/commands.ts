@@ -1,28 +1,30 @@
-/** Commands of the operator on one computer. Each takes its time, and ends with the process that runs it. */
+/**
+ * Simulates the hook commands of one host. Each command takes virtual time, and dies with the process that started it.
+ */
 import type { HookRunner } from "../../adapters/port.ts";
 import type { HookRun } from "../../kernel/effect.ts";
 import type { HookEnd } from "../../kernel/hook-report.ts";
 import type { OpId } from "../../kernel/ids.ts";
 import type { Prng } from "../../kernel/prng.ts";
 
-/** What a command does: `end` is called after so many microseconds, unless the server ends the command before. */
+/** The behaviour of one hook command: `end` returns its result after `micros`, unless the server cancels it first. */
 export type Command = { readonly micros: number; readonly end: () => HookEnd };
 export type CommandOf = (run: HookRun, draw: Prng) => Command;
 
 export type Surroundings = {
   readonly commandOf: CommandOf;
   readonly draw: () => Prng;
-  /** Runs it later, if the process still lives. */
+  /** Schedules a callback, which is dropped if the process exits first. */
   readonly after: (micros: number, run: () => void) => void;
-  /** Runs it when the process takes events. */
+  /** Runs a callback as soon as the process can handle events, which it cannot while it is paused. */
   readonly tell: (run: () => void) => void;
-  /** Commands that run now are others than before. */
+  /** Called when a command starts or ends. */
   readonly changed: () => void;
 };
 
 export type Commands = HookRunner & { count(): number };
 
-const ENDED_MICROS = 2_000; // a program that is told to end
+const ENDED_MICROS = 2_000; // time that a cancelled command takes to exit
 
 export function createCommands({ commandOf, draw, after, tell, changed }: Surroundings): Commands {
   const running = new Map<OpId, (end: HookEnd) => void>();
@@ -40,7 +42,7 @@ export function createCommands({ commandOf, draw, after, tell, changed }: Surrou
       changed();
       after(micros, () => {
         if (!remove(op)) return;
-        const ended = end(); // a server that is paused hears of it later
+        const ended = end(); // The command finishes now, even if a paused server receives the result later.
         tell(() => done(ended));
       });
     },

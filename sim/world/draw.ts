@@ -1,27 +1,36 @@
 /**
- * Random draws by identity: which thing, what kind, and the how-manieth time. Leaving one thing out changes no draw of
- * another.
+ * Independent random streams, keyed by an identity (such as a kind of event and a host) and an occurrence number.
+ *
+ * Removing one event from a run therefore does not change the random values of unrelated events.
  */
 import { type Key, keyOf, type Prng, streamOf } from "../../kernel/prng.ts";
 
 export type Draws = {
-  /** The stream of the next occurrence of this identity. */
+  /** Returns the random stream for the next occurrence of this identity. */
   next(...identity: readonly string[]): Prng;
-  /** The streams of one identity, for code that draws often: the same as by `next`, and counted together with them. */
+  /**
+   * Returns a handle for an identity that is used often. It yields the same streams as `next`, and shares its counter.
+   */
   source(...identity: readonly string[]): Source;
-  /** The streams of this identity with each of many last parts, by which no other code draws. */
+  /**
+   * Returns a compact table of streams for identities that differ only in their last part. No other code may use these
+   * identities.
+   */
   row(...identity: readonly string[]): Row;
 };
 
 export type Source = { next(): Prng };
 
-/** Counted together in few bytes: there are a million pairs of a thousand hosts. */
+/** A family of random streams with compactly stored counters, because a thousand hosts form a million pairs. */
 export type Row = {
-  /** `number` is that of the last part, from 0: always the same for the same `last`. */
+  /**
+   * Returns the next stream for `last`. `number` is its zero-based index, which must always be the same for the same
+   * `last`.
+   */
   next(number: number, last: string): Prng;
 };
 
-/** Counted in one place, so that draws by the name and draws from the source share the count. */
+/** Counts the occurrences of one identity, so that `Draws.next` and `Draws.source` share a counter. */
 class Counted implements Source {
   readonly #key: Key;
   #count = 0;
@@ -36,7 +45,7 @@ class Counted implements Source {
   }
 }
 
-const WORDS = 5; // a key, and how often it was drawn by
+const WORDS = 5; // four words of key and one occurrence counter
 const FIRST_NUMBERS = 16;
 
 class Counts implements Row {

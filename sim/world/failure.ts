@@ -1,4 +1,7 @@
-/** A machine or a storage program that threw: a bug of it, with the place where it showed. */
+/**
+ * Wraps an exception from a state machine or a storage routine, which indicates a bug, with the host and event at which
+ * it occurred.
+ */
 export class MachineFailure extends Error {
   readonly host: string;
 

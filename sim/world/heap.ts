@@ -1,16 +1,18 @@
 /**
- * What is due next, ordered by (time, sequence), so that equal times keep the order in which they came. Entries are
- * slots of typed arrays, and the heap is of slots: pushing and popping allocate nothing.
+ * A priority queue of scheduled callbacks, ordered by (time, sequence) so that ties run in insertion order.
+ *
+ * Entries are stored in slots of typed arrays, and the binary heap holds slot numbers, so pushing and popping do not
+ * allocate.
  */
 export type Heap = {
-  /** `cause` is the number of the event or fault that planned it. */
+  /** Schedules a callback. `cause` is the trace ID of the event or fault that scheduled it. */
   push(time: number, run: () => void, cause?: number): void;
-  /** Takes the first entry off; `time`, `cause` and `run` are of it until the next one. False when nothing is due. */
+  /** Removes the earliest entry, which `time`, `cause` and `run` then refer to. Returns false if the queue is empty. */
   pop(): boolean;
   time(): number;
   cause(): number;
   run(): void;
-  /** Infinity when nothing is due. */
+  /** Returns the time of the earliest entry, or `Infinity` if the queue is empty. */
   nextTime(): number;
   size(): number;
 };
@@ -22,8 +24,8 @@ export function createHeap(): Heap {
   let times = new Float64Array(FIRST_CAPACITY);
   let sequences = new Float64Array(FIRST_CAPACITY);
   let causes = new Float64Array(FIRST_CAPACITY);
-  let order = new Int32Array(FIRST_CAPACITY); // slots, as a heap
-  let free = new Int32Array(FIRST_CAPACITY); // slots that were given back
+  let order = new Int32Array(FIRST_CAPACITY); // binary heap of slot numbers
+  let free = new Int32Array(FIRST_CAPACITY); // stack of reusable slot numbers
   const runs: (() => void)[] = [];
   let size = 0;
   let freed = 0;

@@ -1,4 +1,9 @@
-/** What a computer of a world is made of, what can be done to it, and which watchers it has. */
+/**
+ * Types for a simulated host: its process, the operations and faults that it supports, and its observer.
+ *
+ * The fields of `Start`, `Process` and `Host` are visible to user-defined protocols (`--cast`), so their names must not
+ * change.
+ */
 import type { Machine } from "../../adapters/port.ts";
 import type { Effect } from "../../kernel/effect.ts";
 import type { TraceFields } from "../../kernel/log-events.ts";
@@ -19,88 +24,96 @@ import type { Station } from "../network/network.ts";
 import type { Known } from "../digest/state-digest.ts";
 import type { ProgramOf } from "../disk/storage-threads.ts";
 
-/** What a process is told when it begins. */
+/** The arguments that a simulated process receives when it starts. */
 export type Start = {
   readonly host: string;
-  /** Of this host and this process: no two processes of a world have the same. */
+  /** A random seed that is unique to this host and this incarnation of its process. */
   readonly seed: string;
   readonly now: Now;
   readonly crypto: Crypto;
 };
 
+/** A simulated process: a state machine, its storage routines (`programOf`), and optional capabilities. */
 export type Process = {
   readonly machine: Machine;
   readonly programOf: ProgramOf;
-  /** Its requests and programs are not the kernel's: see `StorageOptions`. */
+  /** True if the process defines its own disk requests and storage routines (see `StorageOptions`). */
   readonly hasOwnDisk?: boolean;
-  /** Fed before anything else, as the main program of production does. */
+  /** Initial events, which are delivered before all others, as the production entry point does. */
   readonly events: readonly Event[];
-  /** The header `ciruela-features` of its handshakes; without it, or empty, it sends none. */
+  /** Value of the `ciruela-features` handshake header. If it is absent or empty, no header is sent. */
   readonly offer?: string;
-  /** Keys of its cluster; without them it is open. And keys of its user. */
+  /** The cluster keys and security mode, which defaults to open. `user` holds a client's user keys. */
   readonly security?: Security;
   readonly user?: readonly PublicKey[];
-  /** Answers `http_get` of others, with what they have proved; an operator proves nothing and sees all. */
+  /**
+   * Serves a status page for `http_get`. `proof` is the requester's identity; an operator passes none and sees
+   * everything.
+   */
   readonly page?: (path: string, proof?: Proof) => Uint8Array | null;
   readonly http?: HttpHandler;
-  /** All that it knows, for views; not to be changed. */
+  /** Returns the process's state for display and hashing. Callers must not modify it. */
   readonly inspect?: () => object;
-  /** Fields of it whose maps and sets are in no order; none, unless it says so. */
+  /** Names of the state fields whose maps and sets are unordered ("bags"). The default is none. */
   readonly bags?: Known["bags"];
-  /** Its next steps are recorded; false: it is recorded already. */
+  /** Starts recording the process's next steps. Returns false if a recording is already in progress. */
   readonly record?: () => boolean;
-  /** The signatures of a payload by every key of its user. */
+  /** Signs a payload with each of the user's keys. */
   readonly sign?: (payload: Uint8Array) => readonly Uint8Array[];
-  /** Has it asked a peer for a listing, and waits? */
+  /** Returns true while the process is waiting for a directory listing from a peer. */
   readonly isReconciling?: () => boolean;
-  /** Can it be reached from the start, or from the effect `ready` on? */
+  /** Whether the process accepts connections immediately, or only after it emits the `ready` effect. */
   readonly listens: "at_once" | "when_ready";
 };
 
 export type HostSpec = {
   readonly name: string;
   readonly address: Address;
-  /** False for a client. */
+  /** True if the host accepts connections, which clients do not. */
   readonly listens: boolean;
-  /** What a power cut leaves of directories; `weak` is what `ordered` is and more. */
+  /** The disk's crash model. `weak` allows every outcome that `ordered` allows, and more. */
   readonly disk: CrashModel;
   readonly boot: (start: Start) => Process;
-  /** What commands of the operator do there. Without it, no process runs any. */
+  /** Simulates the operator's hook commands on this host. If it is absent, processes cannot run hooks. */
   readonly commandOf?: CommandOf;
 };
 
 /**
- * `kept`: the process is killed and the machine is not. `empty`, `old`, a host's name: the power is cut, and the disk is
- * replaced by an empty one, by its own copy of an earlier time, or by a copy of another server's.
+ * How a host crashes. `kept` kills only the process, and a `CrashModel` cuts the power.
+ *
+ * The object form cuts the power and replaces the disk. Its `name` is `empty`, `old` (an earlier snapshot), or the
+ * server that the disk was cloned from.
  */
 export type Crash = CrashModel | "kept" | { readonly disk: DiskImage | null; readonly name: string };
 
-/** What an observer is told; it must not change anything. */
+/** Callbacks that observe the activity of hosts. They must not modify anything. */
 export type Observer = {
-  /** A process begins. */
+  /** Called when a process starts. */
   readonly started?: (host: Host) => void;
-  /** It is about to end, however that comes. */
+  /** Called just before a process exits or is killed. */
   readonly ending?: (host: Host) => void;
-  /** Its machine was told something, and wants something. */
+  /** Called after the state machine has handled an event and returned its effects. */
   readonly stepped?: (host: Host, event: Event, effects: readonly Effect[]) => void;
   readonly performed?: (host: Host, call: FsCall, request: DiskRequest["kind"], op: OpId) => void;
-  /** What it is about may be something else now. */
+  /** Called when the host's activity, and therefore its phase, may have changed. */
   readonly changed?: (host: Host) => void;
-  /** One event made it send several packets to one address. */
+  /** Called when one event makes the host send several consecutive datagrams to the same address. */
   readonly repeated?: (host: Host) => void;
   readonly traced?: (host: Host, mark: string, fields: TraceFields) => void;
   readonly reported?: (host: Host, report: Report) => void;
-  /** A new server has learnt its mode from the others. */
+  /** Called when a new server has learnt the cluster's security mode from its peers. */
   readonly settled?: (host: Host, mode: KeyedMode) => void;
   readonly crashed?: (host: Host) => void;
-  /** Its disk is another one. */
-  /** `disk` as in `Crash`: the server that it is copied from, or `old` or `empty`. */
+  /** Called when the disk is replaced. `disk` is `old`, `empty`, or the name of the server that it was cloned from. */
   readonly replaced?: (host: Host, disk: string) => void;
-  /** A process has ended by itself. */
+  /** Called when a process has exited of its own accord. */
   readonly stopped?: (host: Host) => void;
 };
 
-/** What a server that lies does with what it reads, and with what comes and goes. It sends by itself. */
+/**
+ * Intercepts the traffic of a Byzantine server. The `Out` methods replace the normal send, so they must transmit the
+ * data themselves.
+ */
 export type Tamper = {
   datagramIn(bytes: Uint8Array): void;
   frameIn(conn: ConnId, bytes: Uint8Array): void;
@@ -108,6 +121,7 @@ export type Tamper = {
   frameOut(bytes: Uint8Array, conn: ConnId, sent: (() => void) | undefined): void;
 };
 
+/** A simulated computer. `station` is its network endpoint. */
 export type Host = {
   readonly name: string;
   readonly station: Station;
@@ -115,9 +129,9 @@ export type Host = {
   readonly clock: HostClock;
   state(): "down" | "running" | "paused";
   machine(): Machine | null;
-  /** What its process knows; null while none runs. */
+  /** Returns the state of the process, or null if no process is running. */
   inspect(): object | null;
-  /** The same, and which of it is in no order. */
+  /** Like `inspect`, but also identifies the collections in the state that are unordered. */
   known(): Known | null;
   start(): void;
   crash(how: Crash): void;
@@ -125,23 +139,23 @@ export type Host = {
   resume(): void;
   feed(event: Event): void;
   setTamper(tamper: Tamper): void;
-  /** From here on its process takes time for what comes to it. */
+  /** Installs a CPU model, so that the process takes simulated time to handle each input. */
   setProcessor(processor: Processor): void;
-  /** How many times slower than usual the disk is, from here on. */
+  /** Sets the factor by which the latency of disk calls is multiplied. */
   setSlowness(factor: number): void;
-  /** The next call of this name, or any (`*`), takes so many microseconds more; `met` is called when it comes. */
+  /** Delays the next disk call of this kind (`*` for any) by `micros`. `met` is called when that call occurs. */
   hang(call: FsCall["call"] | "*", micros: number, met: () => void): void;
-  /** Its disk ends no write before a time in microseconds; `met` is called when the first one comes. */
+  /** Blocks all disk writes until the time `until`, in microseconds. `met` is called when a write blocks. */
   freeze(until: number, met: () => void): void;
   isFrozen(): boolean;
-  /** Calls that would hang do not. */
+  /** Cancels all pending `hang` faults and ends a `freeze`. */
   unhang(): void;
-  /** Kinds of what its disk has to do. */
+  /** Returns the kinds of all running and queued disk requests. */
   requests(): ReadonlySet<DiskRequest["kind"]>;
-  /** False: no process runs that can be recorded, or it is already. */
+  /** Starts a recording. Returns false if no running process supports it, or if one is already in progress. */
   record(): boolean;
   isConnecting(): boolean;
-  /** A command of the operator runs. */
+  /** Returns true while a hook command is running. */
   isHooking(): boolean;
   isReconciling(): boolean;
 };

@@ -1,10 +1,11 @@
 /**
- * One computer: a disk that outlives its processes, clocks, a line to the network, and at most one process, which is a
- * machine behind the driver of production.
+ * A simulated computer: a disk that outlives its processes, clocks, a network endpoint, and at most one process. The
+ * process is a state machine run by the production driver.
  *
  *   down --start--> running <--pause, resume--> paused        running, paused --crash, stop--> down
  *
- * A crash is a power cut, which takes what the disk had not made durable, or the end of the process alone.
+ * A crash either kills only the process, or cuts the power and loses unsynced data. Every deferred callback must check
+ * the incarnation number, so that it never reaches a later process.
  */
 import { createDriver, type Driver } from "../../adapters/driver.ts";
 import type { Machine, Ports, Signer } from "../../adapters/port.ts";
@@ -38,7 +39,10 @@ export type Surroundings = {
   readonly crypto: Crypto;
   readonly trace: Trace;
   readonly observer: Observer;
-  /** Above 0: bags in what machines know are put into another order before each event, which must change nothing. */
+  /**
+   * If positive, seeds a shuffle of the unordered collections in each state before every event. This must not affect
+   * behaviour.
+   */
   readonly shuffle: number;
 };
 
@@ -49,16 +53,18 @@ type Life = {
   readonly commands: Commands | null;
 };
 
-// Events of a process: so often what it knows goes into the trace. In a large cluster it knows more, and less often.
+// Number of events between hashes of a process's state. State grows with the cluster, so large clusters hash it less
+// often.
 const STATE_EACH = 128;
 const STATE_EACH_SERVER = 8;
 const DIGEST_MICROS_MIN = 20;
-const VERIFY_MICROS = 150; // one Ed25519 verification
-const UNOPENED_EACH = 1_000_000; // as `udp.ts` tells it
-const SIGN_MICROS = 60; // one signature
-const AGENT_MICROS_MAX = 5_000; // the way to an agent and back
+const VERIFY_MICROS = 150; // cost of one Ed25519 verification
+/** Minimum interval between reports of undecryptable datagrams from one address, as in `udp.ts`. */
+const UNOPENED_EACH = 1_000_000;
+const SIGN_MICROS = 60; // cost of one signature
+const AGENT_MICROS_MAX = 5_000; // maximum round trip to an SSH agent
 
-/** What a frozen file system does not do. */
+/** The calls that block while the file system is frozen. */
 const WRITES: readonly FsCall["call"][] = [
   "create_file",
   "open_for_write",
@@ -97,13 +103,14 @@ export function createHost(spec: HostSpec, around: Surroundings): Host {
     [];
   let frozen = { until: 0, met: () => {} };
   const dialling = new Set<ConnId>();
-  /** When its process was told last that a datagram from an address does not open. */
+  /** For each source address, the time at which the process was last notified of an undecryptable datagram. */
   const unopenedAt = new Map<Address, number>();
-  // Effects that the machine has asked for, and those that the driver has performed.
+  // `wanted` counts the effects that the state machine has returned, and `performed` those that the driver has
+  // executed.
   let tamper: Tamper | null = null;
   let wanted = 0;
   let performed = 0;
-  // Events that the machine has taken, and alarms that the driver has set after them.
+  // Counts of the events that the state machine has handled, and of the alarms that the driver has set.
   let steps = 0;
   let alarms = 0;
 
@@ -142,7 +149,10 @@ export function createHost(spec: HostSpec, around: Surroundings): Host {
     whenFree(bytes, () => life?.driver.feed(event));
   }
 
-  /** When the processor has worked off a message of so many bytes; null: all before it. */
+  /**
+   * Calls `run` once the simulated CPU has processed a message of this size. With null, it only waits for earlier
+   * messages.
+   */
   function whenFree(bytes: number | null, run: () => void): void {
     if (processor === null) return whenRunning(run);
     const mine = lives;
@@ -153,7 +163,7 @@ export function createHost(spec: HostSpec, around: Surroundings): Host {
     else processor.take(bytes, due);
   }
 
-  /** Now, or when the pause ends; never in another process than the one it is meant for. */
+  /** Calls `run` now, or after the process resumes if it is paused. The call is dropped if the process exits first. */
   function whenRunning(run: () => void): void {
     if (life === null) return;
     if (!paused) return atOnce(run);
@@ -165,8 +175,8 @@ export function createHost(spec: HostSpec, around: Surroundings): Host {
   }
 
   /**
-   * The driver gives an event to the machine, performs all its effects and sets the alarm before it returns; one that
-   * waits for anything in between parts runs.
+   * Calls `run` and checks that the driver is synchronous: it must deliver the event, perform all effects and set the
+   * alarm before it returns. Deferred work would make runs diverge.
    */
   function atOnce(run: () => void): void {
     const mine = life;
@@ -192,7 +202,7 @@ export function createHost(spec: HostSpec, around: Surroundings): Host {
     };
   }
 
-  /** Calls back into this process only. */
+  /** Schedules a callback, which is dropped if the current process exits first. */
   function later(delay: number, run: () => void): void {
     const mine = lives;
     station.turns.at(timeline.now() + delay, () => {
@@ -218,7 +228,7 @@ export function createHost(spec: HostSpec, around: Surroundings): Host {
     }
   }
 
-  /** Counts and hashes what the machine does, and says where it was when it throws. */
+  /** Wraps a state machine to count and trace its steps, and to add the failing event to any exception. */
   function watched(process: Process): Machine {
     const { machine } = process;
     const known = knownOf(process);
@@ -334,7 +344,7 @@ export function createHost(spec: HostSpec, around: Surroundings): Host {
       tracer: { trace: counted((mark, fields) => observer.traced?.(host, mark, fields)) },
       ready: counted(listen),
       settleMode: counted((mode) => later(0, () => observer.settled?.(host, mode))),
-      measureSpace: counted(() => undefined), // the next periodic measurement has to suffice
+      measureSpace: counted(() => undefined), // Ignored: the process gets the next periodic measurement instead.
       failed: counted(stop),
       ...(sign === undefined ? {} : { signer: signerOf(sign) }),
       ...(commands === null
@@ -385,7 +395,7 @@ export function createHost(spec: HostSpec, around: Surroundings): Host {
   }
 
   function end(how: Crash): void {
-    assert(life !== null, "only a process that runs ends");
+    assert(life !== null, "only a running process can exit");
     observer.ending?.(host);
     life.storage.kill();
     life = null;
@@ -395,7 +405,7 @@ export function createHost(spec: HostSpec, around: Surroundings): Host {
     held = [];
     dialling.clear();
     clock.boot();
-    // The state first: others learn of the end as the machine can still tell it.
+    // Close the connections before changing the endpoint's state, which then decides whether peers learn of the exit.
     links.drop(station);
     network.setState(station, how === "kept" ? "closed" : "off");
     observer.changed?.(host);
@@ -509,7 +519,10 @@ export function createHost(spec: HostSpec, around: Surroundings): Host {
   return host;
 }
 
-/** Several packets for one address, one after the other: of the same news. */
+/**
+ * Returns true if two consecutive datagrams go to the same address, which means that one update was split across
+ * packets.
+ */
 function repeats(effects: readonly Effect[]): boolean {
   let before: Address | null = null;
   for (const each of effects) {

@@ -1,9 +1,14 @@
 /**
- * While the simulated world runs, real clocks, entropy, timers and I/O throw: code that uses them makes runs differ.
- * A promise is not caught here, but by the host: effects that are left for later are never performed in time.
+ * Guards determinism: while a simulation runs, real clocks, randomness, timers and I/O throw an error.
+ *
+ * Promises are not intercepted here. Instead, the simulated host detects effects that the driver does not perform
+ * synchronously.
  */
 type Table = Record<string, unknown>;
-/** What a script of Node finds among its globals; the rooms that run here do not know it by type. */
+/**
+ * The Node.js globals that we need. They are declared here because simulator modules are compiled without Node.js
+ * types.
+ */
 type Globals = Table & {
   readonly process?: Table & { readonly getBuiltinModule?: (name: string) => Table | undefined };
 };
@@ -26,13 +31,13 @@ const GLOBALS = [
   "FinalizationRegistry",
 ];
 const MEMBERS: readonly (readonly [owner: string, names: readonly string[]])[] = [
-  // The same to the last bit on no two engines; the operators and `sqrt` are.
+  // These Math functions are random or differ between JavaScript engines. Operators and `sqrt` are exact everywhere.
   ["Math", ["random", "sin", "cos", "tan", "exp", "expm1", "log", "log10", "log1p", "pow", "cbrt"]],
   ["performance", ["now", "mark", "measure", "timerify", "eventLoopUtilization"]],
   ["process", ["hrtime", "cpuUsage", "memoryUsage", "resourceUsage", "uptime", "nextTick", "cwd", "umask"]],
   ["crypto", ["getRandomValues", "randomUUID"]],
 ];
-/** What a time zone, a language or a version of ICU decides. */
+/** Prototype methods whose results depend on the time zone, the locale or the ICU version. */
 const METHODS: readonly (readonly [owner: string, names: readonly string[]])[] = [
   ["String", ["localeCompare", "toLocaleLowerCase", "toLocaleUpperCase", "normalize"]],
   ["Number", ["toLocaleString"]],
@@ -57,7 +62,7 @@ const METHODS: readonly (readonly [owner: string, names: readonly string[]])[] =
     ],
   ],
 ];
-/** Every function of these reaches out of the process or into the machine. */
+/** Node.js modules in which every function performs I/O or depends on the host machine. */
 const MODULES = [
   "fs",
   "fs/promises",
@@ -88,7 +93,9 @@ type Place = {
 let places: readonly Place[] | null = null;
 let inside = false;
 
-/** Within another call it is that call's doing: nothing is put back before the outermost ends. */
+/**
+ * Calls `run` with all non-deterministic APIs disabled. Calls may be nested; only the outermost one restores the APIs.
+ */
 export function withoutChance<T>(run: () => T): T {
   if (inside) return run();
   places ??= findPlaces();
@@ -104,7 +111,7 @@ export function withoutChance<T>(run: () => T): T {
   }
 }
 
-/** Names that were imported from a module of Node follow the module only when it is told so. */
+/** Updates the named ES imports of Node.js built-in modules, which do not follow patches automatically. */
 function bindImports(): void {
   const globals = globalThis as unknown as Globals;
   const sync = globals.process?.getBuiltinModule?.("module")?.["syncBuiltinESMExports"];
@@ -147,14 +154,20 @@ function isWritable(owner: object, name: string): boolean {
   return false;
 }
 
-/** Called or constructed, it throws; what hangs on it, as `hrtime.bigint`, is not there. */
+/**
+ * Returns a stub that throws when it is called or constructed. It has none of the original's properties, such as
+ * `hrtime.bigint`.
+ */
 function jailedFunction(shown: string): unknown {
   return function jailed(): never {
     forbidden(shown);
   };
 }
 
-/** Dates of given moments are values like others; the moment that it is now is none. */
+/**
+ * Returns a `Date` that accepts an explicit timestamp, but throws on any use of the current time or the local time
+ * zone.
+ */
 function jailedDate(): DateConstructor {
   return new Proxy(Date, {
     apply: () => forbidden("Date()"),

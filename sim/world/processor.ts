@@ -1,26 +1,26 @@
-/** One core of a server: it takes messages in the order in which they come, and each one takes its time. */
+/** Models a server with one CPU core, which processes messages in arrival order and spends simulated time on each. */
 import type { Timeline } from "./timeline.ts";
 
-/** Microseconds of all threads of a server, as on a machine with one core. */
+/** CPU costs in microseconds, summed over all threads of a server. */
 export type Prices = {
-  /** Of each frame or datagram that arrives, and of each answer of the disk; it includes what the server sends in reply. */
+  /** Cost of each incoming frame, datagram or disk result, including the messages that the server sends in response. */
   readonly message: number;
-  /** Of each megabyte that arrives. */
+  /** Additional cost of each megabyte received. */
   readonly megabyte: number;
 };
 
 export type Processor = {
-  /** Calls `run` when this message and all before it are worked off. */
+  /** Queues a message, and calls `run` when it and all earlier messages have been processed. */
   take(bytes: number, run: () => void): void;
-  /** The same for an event that has no price, and keeps its place among the messages. */
+  /** Queues an event that costs no CPU time, but must stay in order with the messages. */
   follow(run: () => void): void;
-  /** Microseconds of work so far. */
+  /** Returns the total CPU time used so far, in microseconds. */
   spent(): number;
 };
 
 /**
- * From the processor time of real servers that get 200 MB in a swarm of three, with short and with long requests
- * (`npm run bench -- --only swarm`). A megabyte costs what receiving, hashing, writing and passing it on take.
+ * Default costs, measured on real servers that receive 200 MB in a swarm of three, with small and large requests
+ * (`npm run bench -- --only swarm`). The cost per megabyte covers receiving, hashing, writing and forwarding.
  */
 export const MESSAGE_MICROS = 350;
 export const MEGABYTE_MICROS = 6_000;

@@ -1,4 +1,7 @@
-/** Virtual time: whole microseconds since the world began, moved only by what is due. */
+/**
+ * Virtual time and its event loop. Time is in whole microseconds since the start of the run, and jumps from one
+ * scheduled callback to the next.
+ */
 import { assert } from "../../kernel/assert.ts";
 import type { Brand } from "../../kernel/brand.ts";
 import { createHeap } from "./heap.ts";
@@ -12,21 +15,26 @@ export const SECOND = 1_000_000;
 export type Timeline = {
   now(): Micros;
   at(time: number, run: () => void): void;
-  /** `delay` in whole microseconds. */
+  /** Schedules a callback after `delay`, which must be a whole number of microseconds. */
   after(delay: number, run: () => void): void;
-  /** Runs everything due up to and including `until`, and ends there. */
+  /** Runs all callbacks that are due up to and including `until`, then advances the clock to that time. */
   runUntil(until: number): void;
-  /** Runs the next entry, if it is due by `until`. */
+  /** Runs the next callback if it is due by `until`. Returns false if there is none. */
   step(until: number): boolean;
   /**
-   * Lets what is running go on at `time` as if it had been due then: true when nothing else is due before or at that
-   * time. Saves an entry for each of a long row of small steps, and changes no order. With `ahead` it may go past what
-   * others do, by so much since it began, unless it has planned something itself.
+   * Advances the clock to `time` within the current callback, and returns true, if nothing else is due by then. This
+   * avoids scheduling each of many small steps, and does not change their order.
+   *
+   * With a positive `ahead`, the callback may overtake other entries until that many microseconds after its start,
+   * unless it has just scheduled something itself.
    */
   proceed(time: number, ahead: number): boolean;
-  /** Entries run so far. */
+  /** Returns the number of callbacks that have run so far. */
   count(): number;
-  /** The number of what is behind everything that is planned just now; an entry inherits that of the entry that planned it. */
+  /**
+   * Returns the trace ID of the event or fault that is being handled. Newly scheduled callbacks inherit it as their
+   * cause.
+   */
   cause(): number;
   setCause(cause: number): void;
 };
@@ -53,8 +61,8 @@ export function createTimeline(): Timeline {
   }
 
   function at(time: number, run: () => void): void {
-    assert(Number.isInteger(time), "virtual time is whole microseconds");
-    assert(time >= now, "nothing is planned in the past");
+    assert(Number.isInteger(time), "virtual time is a whole number of microseconds");
+    assert(time >= now, "a callback is never scheduled in the past");
     heap.push(time, run, cause);
     plans += 1;
   }

@@ -1,22 +1,28 @@
 /**
- * When a computer takes what comes to it: at once, or in turns, as a busy one does that looks once a millisecond and takes
- * one after the other all that came since. Then what the first event of a machine has brought into the processor's caches
- * is still there for the next; of a thousand servers that have one event each in turn, every one waits for memory.
+ * Delivers a host's input either immediately or in batches at a fixed tick, like a busy server that polls once a
+ * millisecond.
+ *
+ * Batching speeds up large simulations, because a host's state stays in the real CPU's cache from one event to the
+ * next. If a thousand servers take turns to handle one event each, every event misses the cache.
  */
 import type { Timeline } from "./timeline.ts";
 
 export type Turns = {
-  /** When something is taken that comes at this time. */
+  /** Returns the time at which input that arrives at `time` is handled. */
   takenAt(time: number): number;
-  /** Plans what happens at this computer with what comes at `time`. */
+  /** Schedules the handling of input that arrives at `time`. */
   at(time: number, run: () => void): void;
-  /** As `Timeline.proceed`, for a thread of this computer: it may go ahead by the length of a turn. */
+  /** Calls `Timeline.proceed` for a thread of this host, which may run ahead by up to one tick. */
   proceed(time: number): boolean;
 };
 
 type Coming = { readonly run: () => void; readonly cause: number };
 
-/** @param length  of a turn, in microseconds; 0: everything is taken when it comes */
+/**
+ * Creates the input scheduler of one host.
+ *
+ * @param length the tick in microseconds, or 0 to handle input as soon as it arrives
+ */
 export function createTurns(timeline: Timeline, length: number): Turns {
   if (length === 0) return atOnce(timeline);
   const coming = new Map<number, Coming[]>();

@@ -1,4 +1,7 @@
-/** Hosts, a network and one virtual time, from one seed. Equal worlds that are told the same do the same. */
+/**
+ * A simulated world: hosts, a network and a virtual clock, all driven by one seed. The same seed and inputs always
+ * produce the same run.
+ */
 import { assert } from "../../kernel/assert.ts";
 import { createCrypto, type Crypto } from "../digest/crypto.ts";
 import { createCount } from "../digest/count.ts";
@@ -19,11 +22,11 @@ export type World = {
   readonly trace: Trace;
   addHost(spec: HostSpec): Host;
   host(name: string): Host | undefined;
-  /** In the order in which they were added. */
+  /** Returns all hosts in the order in which they were added. */
   hosts(): readonly Host[];
-  /** `time` in virtual microseconds. */
+  /** Runs the simulation up to `time`, in virtual microseconds. */
   runUntil(time: number): void;
-  /** At its end: what machines know goes into the trace, by the names of their hosts; of a thousand what some do. */
+  /** Ends the run by hashing each host's final state into the trace, in order of name. Large clusters are sampled. */
   close(): void;
   digest(): string;
 };
@@ -32,17 +35,17 @@ export type WorldOptions = {
   readonly seed: string;
   readonly observer?: Observer;
   readonly reader?: TraceReader;
-  /** Shared between worlds it saves time, and changes nothing. */
+  /** A cache of hashes and signatures. Sharing it between worlds saves time and does not affect results. */
   readonly crypto?: Crypto;
-  /** Above 0: what has no order is put into another one, which must change nothing. */
+  /** If positive, seeds a shuffle of all unordered collections, which must not affect behaviour. */
   readonly shuffle?: number;
-  /** What happens is counted and not hashed: the world has no digest. */
+  /** If true, events are counted but not hashed, so the run has no digest. */
   readonly counted?: boolean;
-  /** So often each computer looks what has come, in microseconds; 0: all the time. */
+  /** Interval at which each host polls for input, in microseconds. With 0, input is handled immediately. */
   readonly turn?: number;
 };
 
-/** Machines that are looked at in the end: what each knows grows with their number. */
+/** Maximum number of hosts whose final state is hashed, because the state of each host grows with the cluster. */
 const CLOSED_MAX = 200;
 
 export function createWorld({
@@ -67,7 +70,7 @@ export function createWorld({
     draws,
     trace,
     addHost(spec) {
-      assert(!hosts.has(spec.name), "a host's name is used once");
+      assert(!hosts.has(spec.name), "host names are unique");
       const host = createHost(spec, { network, links, draws, seed, crypto, trace, observer, shuffle });
       hosts.set(spec.name, host);
       return host;

@@ -1,4 +1,7 @@
-/** The search for planted bugs by seeds, and then by kept scripts. */
+/**
+ * Searches for mutants by running seeds. Mutants that share a pass and survive it are then tried against the regression
+ * scripts.
+ */
 import { basename } from "node:path";
 import { planScript } from "../../plan/plan.ts";
 import { printScript } from "../../script/script.ts";
@@ -14,23 +17,30 @@ import { findTogether, groupsOf, type Search } from "./together.ts";
 
 export type Campaign = {
   readonly first: number;
-  /** Null: 2,000 for a bug alone, 1,000 for many together. */
+  /** Maximum number of seeds. If null, 2,000 for a single mutant and 1,000 for a group. */
   readonly seeds: number | null;
-  /** Of processor time, for each pass over the seeds. */
+  /** CPU time limit for each pass over the seeds. */
   readonly minutes: number;
   readonly jobs: number | null;
+  /** Called once for each mutant with the result of its search. */
   readonly ended: (bug: Mutant, result: Result) => void;
+  /** Called when a seed or a regression script fails even with no mutant active. */
   readonly failsAnyway: (what: string, oracle: string) => void;
 };
 
 const SEEDS_ALONE = 2_000;
 const SEEDS_TOGETHER = 1_000;
 const SHRINK_RUNS_MAX = 150;
-/** Of the first seeds one in so many is run twice: any difference may be the bug, and shows early. */
+/**
+ * One in this many of the early seeds runs twice, to detect mutants that cause nondeterminism. Those show up quickly.
+ */
 const TWICE_EACH = 5;
 const TWICE_BELOW = 50;
 
-/** Most bugs that were written with the simulator fail in the first seeds, so each is planted alone. The others share a pass. */
+/**
+ * Searches for each mutant of origin "simulator" separately, since most fail within a few seeds. The others are tested
+ * in groups.
+ */
 export async function findBySeeds(bugs: readonly Mutant[], campaign: Campaign): Promise<void> {
   const own = bugs.filter(({ origin }) => origin === "simulator");
   const groups = groupsOf(
@@ -53,7 +63,10 @@ async function findAlone(bug: Mutant, campaign: Campaign): Promise<void> {
   if (left.length > 0) campaign.ended(bug, { seed: null, tried, kept: null, oracle: null, lines: null });
 }
 
-/** A bug that no seed finds may be one that was there before: then the script of that failure finds it. */
+/**
+ * Searches for a group of mutants with seeds, then with the regression scripts, which catch mutants that reintroduce a
+ * fixed bug.
+ */
 async function findGroup(group: readonly Mutant[], campaign: Campaign): Promise<void> {
   const seeds = campaign.seeds ?? SEEDS_TOGETHER;
   const progress = startProgress(seeds, process.stderr);
@@ -72,7 +85,7 @@ async function findGroup(group: readonly Mutant[], campaign: Campaign): Promise<
   for (const bug of last.left) campaign.ended(bug, unfound);
 }
 
-/** @returns the bugs that no seed has found, and how many seeds they have survived */
+/** Runs one pass over the seeds. Returns the surviving mutants and the number of seeds tried. */
 async function passSeeds(
   bugs: readonly Mutant[],
   seeds: number,
@@ -107,7 +120,7 @@ function canReach(seed: number, bugs: readonly Mutant[]): boolean {
   return bugs.some(({ needs }) => needs?.test(script));
 }
 
-/** @param taskAt  null for a place that counts as passed without a run */
+/** @param taskAt returns the task for a seed or script index, or null to count it as passed without running it */
 function searchOf(
   { minutes, jobs }: Campaign,
   taskAt: (at: number, bugs: readonly Mutant[]) => Task | null,
@@ -124,7 +137,7 @@ function searchOf(
         reached?.(tried);
         if (task === null) continue;
         places.push(tried);
-        // A run that fails without a digest is repeated for one; a single run is likely to fail.
+        // An unhashed run is repeated if it fails. A single run is likely to fail, so hash it from the start.
         yield { ...task, hashed: from === to };
       }
     }

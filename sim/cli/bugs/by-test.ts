@@ -1,4 +1,7 @@
-/** Plants the mutants in a copy of the sources, one after the other, and runs of each the one test that it names. */
+/**
+ * Mutation testing with unit tests: applies each mutant in turn to a copy of the sources, and runs the one test that
+ * should catch it.
+ */
 import { type ChildProcess, spawn } from "node:child_process";
 import { rmSync } from "node:fs";
 import { cp, mkdtemp, readFile, realpath, rm, symlink, writeFile } from "node:fs/promises";
@@ -18,7 +21,7 @@ const SOURCES = [
   "tsconfig.base.json",
   "vitest.config.ts",
 ];
-/** Of one run of one test file: a bug may make it run for ever. */
+/** Timeout for one run of a test file, because a mutant may cause an infinite loop. */
 const RUN_MS_MAX = 120_000;
 
 export type Tested = Mutant & { readonly test: NamedTest };
@@ -26,13 +29,13 @@ export type Tested = Mutant & { readonly test: NamedTest };
 export type Verdict =
   | "killed"
   | "SURVIVED"
-  /** No test has this title. */
+  /** No test has the title that the mutant names. */
   | "NO TEST"
-  /** It fails without the bug too. */
+  /** The test fails even without the mutant. */
   | "RED WITHOUT IT"
-  /** It was ended before its verdict. */
+  /** The test run was killed when it exceeded the timeout. */
   | "TIMED OUT"
-  /** Another program ended it, such as a system without memory. */
+  /** Another process killed the test run, for example the out-of-memory killer. */
   | "DIED";
 
 type Ran = { readonly file: string; readonly fullName: string; readonly status: string };
@@ -47,7 +50,7 @@ export function isTested(bug: Mutant): bug is Tested {
   return bug.test !== null;
 }
 
-/** A copy of the sources, gone at the end, also when that comes by a signal. */
+/** Runs `work` in a temporary copy of the sources, and deletes the copy afterwards, even after SIGTERM. */
 export async function inCopy(work: (folder: string, stopped: AbortSignal) => Promise<void>): Promise<void> {
   const folder = await realpath(await mkdtemp(join(tmpdir(), "ciruela-gaps-")));
   const stopping = new AbortController();
@@ -68,11 +71,11 @@ export async function inCopy(work: (folder: string, stopped: AbortSignal) => Pro
 }
 
 /**
- * All mutants, one after the other.
+ * Tests the mutants one at a time, and yields a verdict for each.
  *
- * @param folder   a copy of the sources; as it was when this ends
- * @param stopped  ends the test that runs, and this with an error
- * @param runMs    how long one test file may run with a bug
+ * @param folder a copy of the sources; each mutated file is restored afterwards
+ * @param stopped kills the running test and makes this generator throw
+ * @param runMs timeout for one test file with a mutant applied
  */
 export async function* tryMutants(
   folder: string,
@@ -116,13 +119,16 @@ function isOf(ran: Ran, { test: { file, title } }: Tested): boolean {
   return ran.file === file && new RegExp(patternOf(title)).test(ran.fullName);
 }
 
-/** Titles as they are printed: a placeholder, of `test.each` or of a template, is any text. */
+/** Converts a test title to a regular expression in which `test.each` and template placeholders match any text. */
 export function patternOf(title: string): string {
   const parts = title.split(/%[sdijf]|\$\{[^}]*\}|\$[a-z_]+/);
   return `(^| )${parts.map((part) => part.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&")).join(".*")}$`;
 }
 
-/** Tests that ran, or why there is no result. A file that does not load has none. */
+/**
+ * Returns the results of the tests that ran, or the reason why the run did not finish. A file that fails to load has no
+ * results.
+ */
 async function runTests(
   folder: string,
   mutants: readonly Tested[],
@@ -135,7 +141,7 @@ async function runTests(
   const pattern = [...new Set(mutants.map(({ test }) => patternOf(test.title)))].join("|");
   const words = ["run", ...files, "-t", pattern, "--maxWorkers=1", "--reporter=json", `--outputFile=${out}`];
   const vitest = join(folder, "node_modules/vitest/vitest.mjs");
-  // In a group of its own: what it has started ends with it, also what does not come back from a bug.
+  // Start a new process group, so that we can also kill subprocesses that a mutant has left hanging.
   const child = spawn(process.execPath, [vitest, ...words], { cwd: folder, stdio: "ignore", detached: true });
   let timedOut = false;
   const late = setTimeout(() => {
@@ -166,7 +172,7 @@ function killGroup({ pid }: ChildProcess): void {
   try {
     process.kill(-pid, "SIGKILL");
   } catch (error) {
-    // No process of the group is left.
+    // ESRCH means that every process in the group has already exited.
     if (!(error instanceof Error && "code" in error && error.code === "ESRCH")) throw error;
   }
 }

@@ -1,10 +1,13 @@
-/** The known mistakes of 0.6.12, from `test/mutants/mistakes.txt`, whose first lines describe it. */
+/**
+ * Parses the list of known bugs of ciruela 0.6.12 in `test/mutants/mistakes.txt`. The first lines of that file describe
+ * its format.
+ */
 import { assert } from "../../../kernel/assert.ts";
 import { linesOf, mutantNames, type NamedTest, parseNamedTest, sourceOf } from "../mutant.ts";
 
 export type Mistake = {
   readonly id: string;
-  /** What 0.6.12 does. */
+  /** Description of the faulty behaviour of 0.6.12. */
   readonly was: string;
   readonly bugs: readonly string[];
   readonly tests: readonly NamedTest[];
@@ -24,7 +27,7 @@ export function readMistakes(): readonly Mistake[] {
     ],
     tests: linesOf(lines, "  test").map((line) => {
       const test = parseNamedTest(line);
-      assert(test !== null, `a test of ${id} is written as FILE > title`);
+      assert(test !== null, `each test of ${id} has the form FILE > title`);
       return test;
     }),
     see: linesOf(lines, "  see"),

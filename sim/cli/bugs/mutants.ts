@@ -1,4 +1,7 @@
-/** `mutants` and `gaps`: planted bugs are looked for, each in the way that its file names. */
+/**
+ * The `mutants` and `gaps` commands. A mutant whose file names a test is checked with that test; seeds search for all
+ * others.
+ */
 import { command, EXIT, flag, optional, say, Usage } from "../command.ts";
 import { allMutants, type Mutant, ORIGINS, readMutant } from "../mutant.ts";
 import { asOneOf, asSeed, asText, asWhole, JOBS, WORDS_MAX } from "../options.ts";

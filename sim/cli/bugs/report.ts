@@ -1,16 +1,16 @@
-/** Formats the results of searches for planted bugs, and the table of known 0.6.12 bugs, for the terminal. */
+/** Formats the results of mutant searches, and the table of known 0.6.12 bugs, for the terminal. */
 import type { Mutant } from "../mutant.ts";
 import type { Mistake } from "./mistakes.ts";
 
-/** The outcome of the search for one bug. */
+/** The outcome of the search for one mutant. */
 export type Result = {
-  /** The first seed that found the bug. */
+  /** The first seed that found the mutant. */
   readonly seed: number | null;
   /** Number of seeds tried. */
   readonly tried: number;
-  /** The regression script that found the bug, if no seed did. */
+  /** The regression script that found the mutant, if no seed did. */
   readonly kept: string | null;
-  /** Code of the violated invariant, or null if the bug was not found. */
+  /** Code of the violated invariant, or null if the mutant was not found. */
   readonly oracle: string | null;
   /** Length of the reduced script, if it was reduced. */
   readonly lines: number | null;
@@ -34,7 +34,7 @@ export function summaryOf(bugs: readonly Mutant[], results: ReadonlyMap<string, 
   ].join(" ");
 }
 
-/** One known bug of 0.6.12, followed by an indented line for each planted bug or test that guards against it. */
+/** Formats one known bug of 0.6.12, followed by an indented line for each mutant or test that guards against it. */
 export function formatMistake(mistake: Mistake, bugs: readonly Mutant[]): string {
   const planted = mistake.bugs.map((name) => {
     const test = bugs.find((bug) => bug.name === name)?.test ?? null;

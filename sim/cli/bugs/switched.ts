@@ -1,14 +1,17 @@
-/** The switches of a program that `switches.ts` has prepared. Its functions read them at each call. */
+/**
+ * Run-time state that selects the active mutants in a bundle prepared by `switches.ts`. Generated code reads `versions`
+ * and `memos` by name, so they must not be renamed.
+ */
 
-/** For each function with bugs, the number of the version that runs; without one, the function as it is. */
+/** Index of the active variant of each mutated function. Zero or a missing entry selects the original. */
 export const versions: number[] = [];
-/** What the kernel remembers from one run to the next. */
+/** Kernel caches that persist from one run to the next. */
 export const memos: { clear(): void }[] = [];
 
-/** @returns whether anything has changed */
+/** Activates the given function variants. Returns true if the selection changed. */
 export function setSwitches(wanted: readonly number[]): boolean {
   if (wanted.join() === versions.join()) return false;
   versions.splice(0, versions.length, ...wanted);
-  for (const memo of memos) memo.clear(); // a bug may have left something wrong there
+  for (const memo of memos) memo.clear(); // a mutant may have corrupted the cache
   return true;
 }

@@ -1,39 +1,45 @@
 /**
- * Many bugs in one program. A new program costs seconds, mostly because V8 compiles the kernel again. So each top-level function with
- * bugs is packed in several versions, behind a function of its name that calls one of them, and one process runs any choice of bugs.
+ * Mutant switching: compiles many mutants into one bundle, and selects among them at run time.
  *
- * A change outside of such a function, as of a constant, cannot be switched: it gets a program of its own, with the same switches.
- * Constants that a function computes while the program loads come from its sound version.
+ * Starting a new bundle takes seconds, mostly because V8 recompiles the kernel. So each mutated top-level function is
+ * bundled in several variants, behind a dispatcher with the original name, and one process can run any combination of
+ * mutants.
+ *
+ * A change outside a function, such as to a constant, cannot be switched. It needs its own bundle, which contains the
+ * same switches. Constants that are computed at load time always use the original function.
  */
 import { fileURLToPath } from "node:url";
 import { type Change, mutate, sourceOf } from "../mutant.ts";
 
 export type Switches = {
-  /** Sources that `rewrite` changes. */
+  /** The source files that `rewrite` changes. */
   readonly files: readonly string[];
   readonly rewrite: (file: string, text: string) => string;
-  /** How these bugs are planted: by the setting of `switched.ts`, and the rest in the text of the program. */
+  /**
+   * Splits the given mutants into a selection for `switched.ts` (`versions`) and those that must be compiled into the
+   * bundle (`fixed`).
+   */
   readonly settingOf: (bugs: readonly Change[]) => {
     readonly versions: readonly number[];
     readonly fixed: readonly Change[];
   };
 };
 
-/** A function, and the bugs of each of its versions; the first has none. */
+/** A mutated function, with the mutants in each of its variants. The first variant is the original. */
 type Site = { readonly file: string; readonly name: string; readonly versions: (readonly Change[])[] };
 
 const SWITCHED = JSON.stringify(fileURLToPath(new URL("./switched.ts", import.meta.url)));
-/** As the formatter writes it: only the last line is a lone brace. */
+/** Matches a top-level function. It relies on the formatter, which indents every closing brace except the last. */
 const FUNCTION = /^(export )?function\*? (\w+)[^]*?^\}$/gm;
-/** Bugs of one function whose combinations all get a version. */
+/** Maximum number of mutants in one function for which every combination gets a variant. */
 const COMBINED_MAX = 6;
-/** Maps of the kernel that outlive a run. */
+/** Variable names of the kernel caches that outlive a run, by source file. */
 const MEMOS: Readonly<Record<string, string>> = {
   "kernel/storage/parsed-indexes.ts": "parsed",
   "kernel/wire/packet-memo.ts": "familiar",
 };
 
-/** @param groups  the bugs of each group can be planted in any combination */
+/** @param groups sets of mutants that can be active in any combination */
 export function switchesOf(groups: readonly (readonly Change[])[]): Switches {
   const sites = new Map<string, Site>();
   const placeOf = new Map(groups.flat().map((bug) => [keyOf([bug]), functionOf(bug)]));
@@ -86,10 +92,13 @@ function subsetsOf<Item>(items: readonly Item[]): readonly (readonly Item[])[] {
   );
 }
 
-/** The name of the function that has the whole change, and is still one function with it. */
+/**
+ * Returns the name of the function that contains the whole change, or null if there is none or the change would split
+ * or rename it.
+ */
 function functionOf(bug: Change): string | null {
   const source = sourceOf(bug.file);
-  mutate(source, bug); // a bug that does not fit is refused before anything runs
+  mutate(source, bug); // throws early if the mutant does not apply
   const [text, , name] = [...source.matchAll(FUNCTION)].find(([whole]) => whole.includes(bug.before)) ?? [];
   if (text === undefined || name === undefined) return null;
   const planted = mutate(text, bug);
@@ -99,7 +108,8 @@ function functionOf(bug: Change): string | null {
 
 function withVersions(text: string, exported: string, { name, versions }: Site, nth: number): string {
   const head = new RegExp(`^(?:export )?(function\\*? ${name})\\b`, "gm");
-  // A bug in the text of this program may have taken the lines of another one, which is then never switched on.
+  // A mutant compiled into this bundle may have overwritten the lines of another. That other mutant is then never
+  // activated.
   const plant = (source: string, bug: Change): string =>
     source.includes(bug.before) ? mutate(source, bug) : source;
   const texts = versions.map((bugs, at) =>

@@ -1,10 +1,15 @@
 /**
- * Looks for many planted bugs in one pass over the seeds. All are planted at once; a seed that fails is run with half of them, and
- * so on, until one bug makes it fail alone. That bug is taken out, and the pass goes on at the same seed.
+ * Group testing: searches for many mutants in one pass over the seeds.
+ *
+ * All mutants are active at once. When a seed fails, we bisect the set until a single mutant makes it fail. That mutant
+ * is removed, and the pass resumes at the same seed.
  */
 import { type Change, mutate } from "../mutant.ts";
 
-/** The first seed that fails with these bugs, from `from` to `to`; `tried` is the last one that was run, `oracle` null if it passed. */
+/**
+ * Runs seeds `from` to `to` until one fails. Returns the last seed run (`tried`) and its oracle code, which is null if
+ * it passed.
+ */
 export type Search<Bug> = (
   bugs: readonly Bug[],
   from: number,
@@ -13,11 +18,11 @@ export type Search<Bug> = (
 
 export type Heard<Bug> = {
   readonly found: (bug: Bug, seed: number, oracle: string) => Promise<void> | void;
-  /** The seed fails without any bug. */
+  /** Called when a seed fails even with no mutant active. */
   readonly failsAnyway: (seed: number, oracle: string) => void;
 };
 
-/** @returns the bugs that were not found, and the last seed that was tried with them */
+/** Runs the group search. Returns the surviving mutants and the last seed that was tried with them. */
 export async function findTogether<Bug>(
   bugs: readonly Bug[],
   { from, to }: { readonly from: number; readonly to: number },
@@ -41,7 +46,7 @@ export async function findTogether<Bug>(
   return { left, last: Math.min(seed, to) };
 }
 
-/** Null when the seed fails only by two bugs together. */
+/** Bisects to the one mutant that makes the seed fail. Returns null if the failure needs a combination of mutants. */
 async function culpritOf<Bug>(
   bugs: readonly Bug[],
   oracle: string,
@@ -59,7 +64,10 @@ async function culpritOf<Bug>(
   return bug === undefined || alone === null ? null : { bug, oracle: alone };
 }
 
-/** Bugs that change the same lines cannot be planted together: each goes into the first group that has room for it. */
+/**
+ * Partitions mutants into compatible groups by first fit, because two that change the same lines cannot be applied
+ * together.
+ */
 export function groupsOf<Bug extends Change>(
   bugs: readonly Bug[],
   sourceOf: (file: string) => string,

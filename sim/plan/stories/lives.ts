@@ -1,10 +1,13 @@
-/** Some days in the life of a small cluster, one story for each ability. Each draws a few steps of that ability in any order. */
+/**
+ * Scenario templates that each exercise one feature on a small cluster, with a few of that feature's operations in
+ * random order.
+ */
 import { RENAMED } from "../../disk/content.ts";
 import type { Draw } from "../dice.ts";
 
 const SMALL = "files=2 bytes=2000";
 
-/** So many lines, one every so many milliseconds. */
+/** Returns `count` script lines, starting at `from` milliseconds and spaced `each` milliseconds apart. */
 function steps(
   { at }: Draw,
   count: number,
@@ -15,7 +18,7 @@ function steps(
   return Array.from({ length: count }, (_, nth) => `${at(from + nth * each)} ${step(nth + 1)}`).join("\n");
 }
 
-/** One download over slow lines, whose connections break: `watch/lost-time.ts` knows how long it may take. */
+/** Template: one download over slow links whose connections break. `watch/lost-time.ts` checks how long it takes. */
 export function brokenLinesStory(draw: Draw): string {
   const { below, one } = draw;
   const host = (): string => one("n1", "n2", "n3");
@@ -38,7 +41,7 @@ ${steps(draw, below(4), 2_100 + below(700), 100 + below(700), broken)}
 run until 30s`;
 }
 
-/** Versions come and come back, while servers restart and keep fewer or more of them. */
+/** Template: uploads and rollbacks, while servers restart and change how many versions they retain. */
 export function versionsStory(draw: Draw): string {
   const { below, one } = draw;
   const host = (): string => one("n1", "n2");
@@ -64,7 +67,10 @@ ${steps(draw, 3, 3_400, 3_000 * (1 + below(2)), between)}
 ${below(2) === 0 ? damagedRollbackLines(draw) : ""}`;
 }
 
-/** A retained version is damaged on one server or on both, and then wanted. Its tree comes first among the files of the disk. */
+/**
+ * Corrupts a retained version on one or both servers, then rolls back to it. Its path sorts first, so that `nth`
+ * selects one of its files.
+ */
 function damagedRollbackLines({ below, one }: Draw): string {
   const damage = `images nth=${below(3)}`;
   return `at 20s upload c11 /site/A #11 ${SMALL} to n1
@@ -75,7 +81,9 @@ at 24s upload c13 /site/A #11 ${SMALL} back=c11 to ${one("n1", "n2", "n1 n2")}
 run until 42s`;
 }
 
-/** The operator changes keys and rules, and each change is followed by an upload that it may concern. */
+/**
+ * Template: the operator changes keys and directory rules, and each change is followed by an upload that it may affect.
+ */
 export function rulesStory(draw: Draw): string {
   const { below, one } = draw;
   const change = (nth: number): string => {
@@ -96,7 +104,7 @@ ${steps(draw, 4, 2_000, 6_000, change)}
 ${steps(draw, 4, 7_000, 6_000, upload)}`;
 }
 
-/** Images of up to two megabytes come to a disk that has little more than its reserve, or less. */
+/** Template: images of up to two megabytes are uploaded to a disk whose free space is near or below its reserve. */
 export function roomStory(draw: Draw): string {
   const { below, one } = draw;
   const upload = (nth: number): string =>
@@ -110,14 +118,16 @@ run until ${one("20s", "45s")}
 ${renameLines(draw)}`;
 }
 
-/** A directory is uploaded while there is space, and renamed when there is little. */
+/** Uploads a directory while there is enough free space, then uploads a renamed copy when there is little. */
 function renameLines({ one }: Draw): string {
   const upload = `files=${one("4", "14", "14")} bytes=200000 to n1`;
   return `at 2s upload c7 /site/r #${RENAMED.from} ${upload}
 at ${one("3500ms", "4s", "17s")} upload c8 /site/r #${RENAMED.from + 1} ${upload}`;
 }
 
-/** A closed cluster changes its keys and restarts, while another computer repeats its datagrams and users read. */
+/**
+ * Template: a closed cluster rotates its keys and restarts, while an attacker replays its datagrams and a user reads.
+ */
 export function closedStory(draw: Draw): string {
   const { below, one } = draw;
   const step = (nth: number): string =>
@@ -138,7 +148,9 @@ at ${one("1900", "2005", "3000")}ms reload n2 readers=${one("no", "no", "yes")}
 at ${5_000 + below(9_000)}ms reload n2 readers=yes`;
 }
 
-/** Something stays wrong for more than a minute, and ends: `watch/causes.ts` knows the problem that belongs to it. */
+/**
+ * Template: a fault lasts for more than a minute and then ends. `watch/causes.ts` knows which problem it must raise.
+ */
 export function troubleStory({ at, one }: Draw): string {
   const trouble = one(
     `clock n2 step=${one("+", "-")}${one("90", "200", "4000")}s`,
@@ -159,7 +171,10 @@ ${at(80_000)} look n2
 ${trouble.startsWith("secure") ? "at 85s secure * closed keys=K1" : "run until 85s"}`;
 }
 
-/** A server refuses an upload or gives it up, and may get it after all, while a slow one keeps the client waiting. */
+/**
+ * Template: one server rejects or abandons an upload and may get it later, while a slow server keeps the client
+ * waiting.
+ */
 export function clientStory({ at, below, one }: Draw): string {
   const options = `${one("", "", "confirm=all", "confirm=2", "look=yes")} ${one("", "cache=yes")}`;
   const trouble = one(
@@ -178,7 +193,7 @@ ${at(5_000 + below(1_000))} ${trouble.includes("directory") ? "reload n2 directo
 run until 14s`;
 }
 
-/** Images are removed by the rules, and something meets a removal. */
+/** Template: auto-clean removes images, and a fault or another operation coincides with a removal. */
 export function cleaningStory(draw: Draw): string {
   const { below, one } = draw;
   const name = (): string => `/site/w${1 + below(5)}`;
@@ -201,7 +216,10 @@ at 27s start n1
 run until 30s`;
 }
 
-/** A canary release ends with a last signature. After that, servers refuse its way back from every sender. */
+/**
+ * Template: a canary release ends with a final signature, after which servers must reject its pre-signed rollback from
+ * any sender.
+ */
 export function lastSignatureStory({ at, one }: Draw): string {
   return `cluster 4 versions=2 ${one("", "after=yes", "check=yes after=yes")}
 at 1s upload c1 /site/a #1 ${SMALL} to n1
@@ -213,7 +231,9 @@ ${at(11_000)} upload c4 /site/a #1 ${SMALL} back=c1 stop=c2 to ${one("n1", "n2",
 run until 13s`;
 }
 
-/** Clients read an image in each way that there is, while one of their servers fails or gets the next version. */
+/**
+ * Template: clients read an image in every supported way, while one of their servers fails or receives a new version.
+ */
 export function readingStory({ at, below, one }: Draw): string {
   const reading = (nth: number): string => {
     const [client, begin] = [`c${nth}9`, 3_000 + 7_000 * (nth - 1)];
@@ -242,7 +262,7 @@ ${at(1_000)} upload c1 /site/a #${below(80)} files=5 bytes=70000 to n1
 ${[1, 2, 3].map(reading).join("\n")}`;
 }
 
-/** Some of several images are damaged. The next reading has to find them, or a start, or a client that uploads one again. */
+/** Template: some images are corrupted. The next scrub, a restart or a repeated upload must detect the damage. */
 export function damageStory(draw: Draw): string {
   const { below, one } = draw;
   const count = Number(one("1", "3", "7"));
@@ -262,7 +282,7 @@ ${steps(draw, count, 4_000, 10, damage)}
 ${steps(draw, 2, 4_500, Number(one("5", "2000")), then)}`;
 }
 
-/** A server has missed more images than it fetches at once, and gets them over a slow line. */
+/** Template: a server has missed more images than it downloads concurrently, and catches up over a slow link. */
 export function missedStory(draw: Draw): string {
   const { at, below, one } = draw;
   const levels = 1 + below(2);

@@ -1,43 +1,47 @@
 /**
- * Abilities meet each other. A seed switches each of them on or off, and aims the steps of those that are on at the same path, one soon
- * after the other: so a step finds commands that still run, versions that wait, and trees that are missing.
+ * Scenario template that tests interactions between features.
+ *
+ * A seed enables a random subset of the features, and runs their operations on the same paths in quick succession. An
+ * operation therefore encounters hooks that are still running, versions that are held, and trees that are missing.
  */
 import type { Draw } from "../dice.ts";
 
-/** An upload with files. `content`: as its line has it. */
+/** An upload that included its files. `content` is the content number and size options, in script notation. */
 type Version = { readonly client: string; readonly content: string };
 
-/** One step. Its lines begin at its time, unless they have one of their own. */
+/** The context for generating one step. A line without its own `at` prefix runs at the time of the step. */
 type Scene = Draw & {
   readonly server: string;
   readonly other: string;
   readonly others: readonly string[];
   readonly path: string;
   readonly paths: readonly string[];
-  /** So many milliseconds later, as the time of a line. */
+  /** Returns the prefix `at TIME` for a line that runs `ms` milliseconds after the step. */
   readonly after: (ms: number) => string;
-  /** Each begins the line of a new client: with a new version, the last one once more, an earlier one without files, or one that reads. */
+  /**
+   * These four functions start a line for a new client: upload a new version, repeat the last one, roll back, or read.
+   */
   readonly next: (path?: string) => string;
   readonly again: (path?: string) => string;
   readonly back: () => string;
   readonly read: () => string;
-  /** The client of the last version. */
+  /** Returns the name of the client that uploaded the latest version. */
   readonly last: () => string;
 };
 type Step = (scene: Scene) => string | readonly string[];
 
 type Ability = {
-  /** One in so many seeds has it, unless it has one of `without` already. */
+  /** The feature is enabled in one in this many seeds, unless a feature in `without` is already enabled. */
   readonly each: number;
   readonly without?: readonly string[];
-  /** Words for the line `cluster`, and lines of the beginning. */
+  /** `settings` returns options for the `cluster` line, and `first` returns lines for the start of the script. */
   readonly settings?: (draw: Draw) => string;
   readonly first?: (draw: Draw) => string;
   readonly paths?: readonly string[];
   readonly steps: readonly Step[];
 };
 
-/** The first directory of `beside`, which each server has. */
+/** The first of the additional base directories (`beside`), which every server has. */
 const BESIDE = `/beside-0000-${"long".repeat(12)}`;
 
 const clientOf = (line: string): string => line.split(" ")[1] ?? "";
@@ -48,7 +52,7 @@ const rollback: Step = (scene) => `${scene.back()} ${waiting(scene)} to ${scene.
 const reading: Step = ({ read, one, server, other }) =>
   `${read()} ${one("", "file=plain0", "blocks=3s", "list=yes", "servers=yes", "signed=yes")} from ${server} ${one("", other)}`;
 
-/** The server ends, at once or in one of these phases. */
+/** Returns a step that restarts or crashes the server, either immediately or in one of the given phases. */
 function ending(...phases: readonly string[]): Step {
   return ({ server, one, below, after }) => [
     `${phases.length === 0 ? "" : `when ${server} ${one(...phases)} +${below(200)}ms`} ${one(`restart ${server}`, `crash ${server} disk=${one("kept", "weak")}`)}`,
@@ -86,7 +90,8 @@ const ABILITIES: Readonly<Record<string, Ability>> = {
     without: ["removal"],
     steps: [release, release, all(release, ending("held", "committing")), all(release, later(300, rollback))],
   },
-  // A tree is deleted, or is not in a backup. The start misses it, and other servers may be out of reach for long.
+  // Delete an image's tree, as if a backup lacked it. The server finds it missing at start-up, and its peers may be
+  // unreachable for a long time.
   missing: {
     each: 2,
     without: ["removal", "canary"],
@@ -129,7 +134,7 @@ const ABILITIES: Readonly<Record<string, Ability>> = {
     settings: ({ one }) => `versions=${one("1", "2")} indexCollectMs=4000`,
     steps: [upload, rollback, all(reading, later(20, upload))],
   },
-  // Servers have different versions, and a reader has to change from one to the other.
+  // Partition the servers so that they have different versions, and force a reader to fail over from one to the other.
   apart: {
     each: 3,
     steps: [
@@ -195,7 +200,7 @@ const ABILITIES: Readonly<Record<string, Ability>> = {
 };
 
 const STEPS = 6;
-/** The last step uses what a server claims, mostly after a start: it knows then only what it has written down. */
+/** Final steps that use the server's stored data, often after a restart, when only persisted state remains. */
 const EXAMINATIONS = [repeat, rollback, reading].flatMap((step) => [
   later(3_000, step),
   all(ending(), later(3_000, step)),
@@ -251,7 +256,7 @@ export function mingledStory(draw: Draw): string {
       .flat()
       .join("\n");
     lines.push(text.replaceAll(/^(?!at )/gm, `at ${time}ms `));
-    // Images are removed after some 20 seconds.
+    // Space the steps further apart with auto-clean, because removals start only after about 20 seconds.
     time += on.has("removal") ? 2_000 + below(4_000) : 1 + below(Number(one("100", "1500", "5000")));
   }
   return [

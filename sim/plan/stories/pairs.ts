@@ -1,24 +1,27 @@
 /**
- * Two faults in one download at one server, out of a table of pairs. A plan that draws each fault for itself hardly ever brings two
- * of them so near. A run has three such downloads, each at another server and path: a later one must not mend what is stuck.
+ * Scenario template that injects two faults into one download on one server, chosen from a table of pairs.
+ * Independently generated faults hardly ever land so close together.
+ *
+ * A run has three such downloads. Each uses a different server and path, so that a later download cannot rescue one
+ * that is stuck.
  */
 import type { Draw } from "../dice.ts";
 
-/** One download: what client `cN` uploads replaces the image of client `cN0`. */
+/** The context of one download, in which the upload of client `cN` replaces the image of client `cN0`. */
 type Scene = Draw & {
-  /** The server that both faults hit, and another one. */
+  /** The server that both faults hit. `other` is one of its peers. */
   readonly server: string;
   readonly other: string;
   readonly path: string;
   readonly nth: number;
-  /** The contents of both, as a line has them. */
+  /** The content and size options of the old and the new image, in script notation. */
   readonly before: string;
   readonly next: string;
-  /** When the download begins, in milliseconds. */
+  /** Start time of the download, in milliseconds. */
   readonly begin: number;
 };
 
-/** A line without its time, and the line that ends the fault, where it does not end by itself. */
+/** A fault as a script line without its time, paired with the line that ends the fault if it does not end by itself. */
 type Fault = string | readonly [fault: string, end: string];
 type Faults = (scene: Scene) => readonly Fault[];
 
@@ -27,7 +30,7 @@ const SERVERS = ["n1", "n2", "n3"];
 const [FIRST_MS, EACH_MS, ENDED_MS] = [3_000, 6_000, 4_000];
 
 const damage: Faults = ({ server, path, below, one }) => [
-  // The first files of a disk are those of its stage.
+  // A low `nth` corrupts the stage, because its files sort first on the disk.
   `edit ${server} images nth=${below(3)}`,
   `${one("edit", "rot")} ${server} images nth=${below(6)}`,
   one(
@@ -55,7 +58,7 @@ const delays: Faults = ({ server, one }) => [
   `freeze ${server} for=${one("300ms", "1500ms")}`,
 ];
 
-/** Of the image that comes, or of the one that is there: the server only stores a signature. */
+/** Uploads of the incoming or the current image, for which the server only has to store another signature. */
 const signatures: Faults = ({ server, path, nth, before, next, one }) => {
   const upload = `upload c${nth}${one("1", "2", "3")} ${path}`;
   const key = one("known", "second");
@@ -96,16 +99,19 @@ const operators: Faults = ({ server, path, nth, one }) => [
 const any: Faults = (scene) =>
   [damage, failures, ends, delays, uploads, sources, operators].flatMap((faults) => faults(scene));
 
-/** The beginnings of the lines of both faults. */
+/** Returns the line prefixes that decide when each of the two faults occurs. */
 type Moments = (scene: Scene) => readonly [first: string, second: string];
 
-/** While blocks come. */
+/** Injects both faults while blocks are being downloaded. */
 const fetching: Moments = ({ begin, below }) => {
   const first = begin + 100 + below(500);
   return [`at ${first}ms`, `at ${first + below(300)}ms`];
 };
 
-/** The second one hits a call by which the server stores the first one. */
+/**
+ * Times the second fault to hit one of the disk calls with which the server stores the first action's upload record or
+ * signature.
+ */
 const storing: Moments = ({ server, begin, below }) => {
   const at = `at ${begin + 200 + below(300)}ms`;
   return [at, `${at} when ${server} promising call=*:${1 + below(32)}`];
@@ -122,13 +128,19 @@ function inPhase(...phases: readonly string[]): Moments {
 }
 const anyPhase = inPhase("promising", "indexing", "preparing", "committing", "committing", "hooking");
 
-/** The first one makes the end of a download long, and the second one comes within it. */
+/**
+ * Injects the first fault during the hook, which prolongs the end of the download, and the second fault within that
+ * window.
+ */
 const ending: Moments = ({ server, begin, below }) => {
   const when = `at ${begin}ms when ${server} hooking`;
   return [when, `${when} +${below(300)}ms`];
 };
 
-/** `isRefused`: the check refuses the version, so that the download ends without it. */
+/**
+ * Two sets of faults and their timing. If `isRefused` is set, the check hook rejects the version, so the download ends
+ * without a commit.
+ */
 type Pair = readonly [first: Faults, second: Faults, moments: Moments, isRefused?: true];
 
 const PAIRS: readonly Pair[] = [
@@ -161,7 +173,8 @@ export function pairsStory(draw: Draw): string {
     const [path, begin] = [`/site/p${nth}`, FIRST_MS + turn * EACH_MS];
     const [first, second, moments, isRefused] = PAIRS[below(PAIRS.length)] as Pair;
     const number = 30 * turn + below(30);
-    // The same number with more files has all files of before; a check knows a version by its number.
+    // Reusing the content number with more files gives a superset of the old image. A rejected version needs a new
+    // number, because the check hook identifies it by number.
     const nextNumber = isRefused === true || below(3) === 0 ? number + 100 : number;
     if (isRefused === true) refused.push(nextNumber);
     const [before, next] = [`#${number} ${FEW}`, `#${nextNumber} ${MORE}`];

@@ -1,10 +1,10 @@
 /**
- * Runs in which one rare thing is sure to happen: what has to come together for it hardly ever does where each line is drawn for
- * itself. A campaign meets all of them, each time with other contents and times.
+ * Scenario templates that each force one specific rare event, whose preconditions would hardly ever coincide in a
+ * random script. A search runs all of them in turn, with varying contents and times.
  */
 import type { Draw } from "../dice.ts";
 
-/** So many small images; all but the newest go after some 20 seconds. */
+/** Returns lines that upload `count` small images. Auto-clean removes all but the newest after about 20 seconds. */
 function small(count: number): string {
   return Array.from(
     { length: count },
@@ -14,41 +14,42 @@ function small(count: number): string {
 }
 
 export const RARITIES: readonly ((draw: Draw) => string)[] = [
-  // A client sends an image of many blocks to more servers than any other.
+  // A client uploads an image with many blocks, which it sends to more servers than it would a small image.
   ({ at, below: upTo }) => `cluster 5 followBlocksMin=0
 ${at(1_000)} upload c1 /site/a #${upTo(80)} files=${66 + upTo(20)} bytes=2000 to n1 n2 n3 n4 n5`,
 
-  // More servers than one follows or looks at.
+  // The cluster has more servers than one server tracks or considers as block sources.
   ({ at, below: upTo }) => `cluster 18 followBlocksMin=0
 ${at(5_000)} upload c1 /site/a #${upTo(80)} files=${6 + upTo(6)} bytes=70000 to n1 n2`,
 
-  // The files of a client cannot be read any more while servers request them.
+  // A client's files become unreadable while servers are requesting their blocks.
   ({ at, below: upTo, one }) => `cluster 2
 at 1s upload c1 /site/a #${upTo(80)} files=${20 + upTo(20)} bytes=${one("3000", "150000")} to n1
 at ${1_004 + upTo(6)}ms fail c1 * io count=${one("1", "2", "1000")}
 ${at(4_000)} upload c2 /site/a #${upTo(80)} files=2 bytes=200 to n2`,
 
-  // A directory is served no more after an image of it was removed, and comes back.
+  // A base directory is removed from the configuration after auto-clean has removed an image, and is then added back.
   ({ one }) => `cluster 2 clean=1,1,1s
 ${small(3)}
 at 4s when n1 removing +${one("500ms", "900ms")} reload n1 directory=no
 at 4s when n1 removing +2s reload n1 directory=yes
 run until 26s`,
 
-  // The keep list gets names while images wait for their removal.
+  // Names are added to the keep list while images are queued for removal.
   ({ below: upTo }) => `cluster 2 clean=1,1,1s,list
 at 1s keep * /site/other
 ${small(8)}
 at 4s when n1 removing keep n1 /site/w${1 + upTo(8)},/site/w${1 + upTo(8)}
 run until 26s`,
 
-  // The clock of a client is far behind the present version, which its own key has signed, or another one.
+  // A client's clock is far behind the timestamp of the current version, which was signed by the same key or by another
+  // key.
   ({ at, one, below: upTo }) => `cluster 2
 ${at(1_000)} upload c1 /site/a #1 files=1 bytes=200 to n1
 ${at(6_000)} upload c2 /site/a #2 files=1 bytes=200 skew=-${400 + upTo(9_000)}s key=${one("known", "second")} look=yes to ${one("n1", "n1 n2")}
 run until 9s`,
 
-  // An image that was removed is kept by name later, comes back, and gets the signature of another key.
+  // A removed image is later added to the keep list, is downloaded again, and then gets a signature from a second key.
   () => `cluster 2 clean=1,1,1s,list
 config n2 clean=no
 at 1s keep * /site/other
@@ -58,14 +59,14 @@ at 24s keep n1 /site/a
 at 36s upload c3 /site/a #1 files=1 bytes=200 skew=-35s clock=frozen key=second to n1
 run until 40s`,
 
-  // The disk fails at the first step of a removal, or after the last one.
+  // The disk fails at the first step of a removal, or after the last step.
   () => `cluster 2 clean=1,1,1s
 ${small(2)}
 at 4s when n1 removing fail n1 rename io count=1
 at 4s when n2 removing call=unlink:1 fail n2 sync io count=1
 run until 40s`,
 
-  // A directory comes back before its images were read that had come back with it.
+  // A base directory is disabled and re-enabled twice, the second time before its images have been scrubbed.
   ({ at, below: upTo }) => `cluster 2 levels=2 scrubBlocks=1
 ${["a", "b", "c"].map((name, nth) => `at 1s upload c${nth} /site/${name}/x #${upTo(80)} files=6 bytes=70000 to n1`).join("\n")}
 ${at(4_000)} reload n1 directory=no
@@ -74,13 +75,13 @@ ${at(5_000)} reload n1 directory=no
 ${at(5_500)} reload n1 directory=yes
 run until 9s`,
 
-  // An image belongs where another one lies two levels below.
+  // After the directory depth is reduced, an image is uploaded to a path that has an older image two levels below it.
   ({ at, below: upTo }) => `cluster 2 levels=3
 ${at(1_000)} upload c1 /site/a/x/y #${upTo(80)} files=2 bytes=200 to n1
 ${at(3_000)} reload n1 levels=1
 ${at(4_000)} upload c2 /site/a #${upTo(80)} files=2 bytes=200 to n1`,
 
-  // The only key of a client ends while the client reads from a closed cluster.
+  // A client's only key expires while the client is reading from a closed cluster.
   ({ at, below: upTo }) => `cluster 2
 secure * closed keys=K1
 at 1s keys * second=6s
@@ -88,7 +89,8 @@ at 1s rate n1 up=2000 down=0
 ${at(1_000)} upload c1 /site/a #${upTo(80)} files=16 bytes=150000 to n1
 ${at(5_500)} read c88 /site/a key=second others=no from n1`,
 
-  // The disk fails once while two clients send the same image over slow lines: some answers bring blocks that have come meanwhile.
+  // The disk fails once while two clients send the same image over slow links, so some responses contain blocks that
+  // have already arrived.
   ({ below: upTo, one }) => `cluster 1
 at 1s upload c1 /site/z #3 files=30 bytes=70000 to n1
 at 1s rate c1 up=${one("1000", "3000")} down=0
@@ -96,7 +98,8 @@ at 1s when n1 fetching call=write:${6 + upTo(32)} fail n1 ${one("write", "write"
 at 1200ms upload c2 /site/z #3 files=30 bytes=70000 to n1
 at 1200ms rate c2 up=1500 down=0`,
 
-  // A server ends when it has a part of a file, and starts when another image has all of it under another name.
+  // A server is killed with a partly downloaded file, and restarts when another image has the whole file under a
+  // different name.
   ({ one }) => `cluster 1
 disable c1 many-blocks
 at 1s upload c1 /site/z #1 files=12 bytes=150000 to n1
@@ -105,13 +108,15 @@ at 1s when n1 fetching call=write:${one("55", "56")} crash n1 disk=kept
 at 1200ms upload c2 /site/a #6 files=4 bytes=150000 to n1
 run until 12s`,
 
-  // A firewall or a tunnel keeps connections from one server, or their large packets; or the disk of that server is frozen.
+  // A download stalls, because a firewall or tunnel blocks a server's connections or large packets, or because its disk
+  // is frozen.
   ({ at, below: upTo, one }) => `cluster 3 stillMs=5000
 ${at(4_000)} ${one("cut n3 * only=connections", "cut *>n3 only=connections", "cut *>n3 only=large", "freeze n3 for=40s")}
 ${at(5_000)} upload c1 /site/a #${upTo(80)} files=${2 + upTo(4)} bytes=${one("200", "90000")} to n1
 run until 50s`,
 
-  // A check has refused a version that a server without one has. An older version comes, and the check is not asked again.
+  // A check hook rejects a version that a server without hooks has. After an older version and a restart, the hook must
+  // not be run for the rejected version again.
   ({ at, one, below: upTo }) => `cluster 3 check=2${one("", " after=yes")}
 config n3 hooks=no
 ${at(1_000)} upload c1 /site/a #1 files=2 bytes=200 to n1
@@ -120,7 +125,7 @@ ${at(6_000)} upload c3 /site/a #3 files=1 bytes=200 skew=-${4_000 + upTo(900)}ms
 ${at(8_000)} ${one("restart n2", "crash n2 disk=kept")}
 run until 12s`,
 
-  // The server that tries a version first is away, and one that waits for it starts anew.
+  // The canary server is unavailable, and a server that is waiting for it restarts.
   ({ at, one }) => `cluster 4${one("", " after=yes", " check=yes")}
 ${at(1_000)} upload c1 /site/a #1 files=2 bytes=200 to n1
 ${at(3_000)} ${one("pause n3", "cut n3 *", "crash n3 disk=kept")}
@@ -128,7 +133,7 @@ ${at(4_000)} upload c2 /site/a #2 files=3 bytes=200 canary=${one("n3", "n3/n1")}
 ${at(6_000)} ${one("restart n2", "restart n4", "crash n2 disk=weak", "crash n1 disk=kept")}
 run until ${one("9s", "12s")}`,
 
-  // Some servers try a version first, and have commands: the check may refuse it there, and one of them may end meanwhile.
+  // A canary rollout runs with hooks. The check may reject the version, and a server may fail while a hook is running.
   ({
     at,
     one,
@@ -138,7 +143,8 @@ ${at(4_000)} upload c2 /site/a #2 files=3 bytes=200 canary=${one("n3", "n3/n1,n2
 at 4s when ${one("n3", "n2")} hooking ${one("crash n3 disk=kept", "restart n3", "pause n3", "crash n1 disk=weak", "cut n3 *")}
 ${at(9_000)} upload c3 /site/a #${one("3", "4")} files=1 bytes=200 canary=${one("n1", "n2/n3")} to n4`,
 
-  // Long requests, also of a reader, beside a server that does not offer them; a small image meanwhile; then a search in samples.
+  // Large block requests, including a reader's, run next to a host that lacks the feature. A small upload runs
+  // concurrently, and a later update searches for moved blocks by sampling.
   ({
     at,
     below: upTo,

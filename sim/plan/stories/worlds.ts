@@ -1,10 +1,12 @@
 /**
- * A server stops, mostly in order, and starts in another world: with older disks, another clock, at another address, or with other
- * files of its operator. After an orderly stop a start reads no image again, and so believes most.
+ * Scenario template in which a server stops and then starts in a changed environment: with older disks, a different
+ * clock or address, or a changed configuration.
+ *
+ * The stop is usually clean, because a server then skips the scrub at start-up and relies most on its stored state.
  */
 import type { Draw } from "../dice.ts";
 
-/** Lines for the time in which n2 is down. */
+/** Returns the script lines that change the environment while n2 is down. */
 type World = (draw: Draw) => readonly string[];
 
 const DAY_S = 86_400;
@@ -19,7 +21,7 @@ const clocks: World = ({ one, below }) => [
   `clock n2 step=${one(`+${(31 + below(400)) * DAY_S}`, `+${(31 + below(20)) * DAY_S}`, `+${(1 + below(28)) * DAY_S}`, `-${100 + below(DAY_S)}`)}s`,
 ];
 
-/** Two servers have exchanged their addresses; or n2 has moved, and a new server has its address. */
+/** Either two servers swap their addresses, or n2 moves to a new address and a new server takes over its old one. */
 const addresses: World = ({ below }) =>
   below(2) === 0
     ? ["crash n3 disk=kept", "start n3 machine=n2", "start n2 machine=n3"]
@@ -31,7 +33,7 @@ const addresses: World = ({ below }) =>
         "at 10900ms start n2 machine=n9",
       ];
 
-/** The start cannot read a part of the disk. */
+/** Makes disk reads fail during start-up. */
 const failing: World = ({ one, below }) => {
   const fail = `fail n2 ${one("list", "list", "read", "open_file", "open_directory", "*")} io count=${one("1", "5", "5", "20")}`;
   return [below(2) === 0 ? fail : `when n2 recovering call=*:${1 + below(120)} ${fail}`];
@@ -47,7 +49,7 @@ const files: World = ({ one }) => [
   ),
 ];
 
-/** Each with what the servers need for it to matter. */
+/** Each environment change, paired with the cluster options that it needs to have an effect. */
 const WORLDS: readonly (readonly [World, string])[] = [
   [olderDisks, ""],
   [olderDisks, "versions=2"],
