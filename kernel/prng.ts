@@ -66,10 +66,7 @@ export function next(prng: Prng): number {
 
 /** Returns a uniformly distributed integer in `[0, bound)`. Uses rejection sampling to avoid modulo bias. */
 export function below(prng: Prng, bound: number): number {
-  assert(
-    Number.isInteger(bound) && bound >= 1 && bound <= TWO_32,
-    "the bound is an integer from 1 to 2^32",
-  );
+  assert(Number.isInteger(bound) && bound >= 1 && bound <= TWO_32, "the bound is an integer from 1 to 2^32");
   const even = TWO_32 - (TWO_32 % bound);
   for (;;) {
     const drawn = next(prng);

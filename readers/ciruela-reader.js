@@ -187,9 +187,12 @@ function isReplaced(path, version) {
 /** @type {(path: string, cause: unknown) => VersionGoneError} */
 function gone(path, cause) {
   const advice = "retry the read, and set the server's --keep-replaced to longer than your slowest request";
-  return new VersionGoneError(`${path}: this version was replaced, and one of its files is missing: ${advice}`, {
-    cause,
-  });
+  return new VersionGoneError(
+    `${path}: this version was replaced, and one of its files is missing: ${advice}`,
+    {
+      cause,
+    },
+  );
 }
 
 /** @type {(stat: import("node:fs").BigIntStats) => string} */

@@ -1,16 +1,16 @@
 #!/usr/bin/env bash
-# The same seeds on other versions of Node, in other time zones and languages, with servers made in another order, and
-# without the compiler: every digest has to be the same. Says which is not, and ends with 1.
+# Checks that the simulator is deterministic. The same seeds must give the same digest across Node versions, time zones and
+# locales, without the JIT compiler, and with servers created in a different order. Prints each mismatch and exits with status 1.
 #
-# usage: test/determinism.sh [SEEDS [FEWER [FEWEST]]]     1000 seeds on each Node, 100 per surrounding, 20 jitless
-# JOBS=2 is processes side by side; NODES="20 22 24" the versions, which npx fetches.
+# usage: test/determinism.sh [SEEDS [FEWER [FEWEST]]]     defaults: 1000 seeds per Node version, 100 per environment, 20 without JIT
+# JOBS sets the number of parallel processes. NODES="20 22 24" selects the Node versions, which npx downloads.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 seeds=${1:-1000} fewer=${2:-100} fewest=${3:-20}
 jobs=${JOBS:-1}
 bad=0
 
-# digest NODE SEEDS [VARIABLE=VALUE...]: of seeds 1 to SEEDS
+# digest NODE SEEDS [VARIABLE=VALUE...]: prints the combined digest of seeds 1 to SEEDS.
 digest() {
   local node=$1 last=$2
   shift 2
@@ -18,7 +18,7 @@ digest() {
     2>/dev/null | tail -n 1
 }
 
-# compare NAME DIGEST WANTED
+# compare NAME DIGEST EXPECTED: prints the result, and records a failure if the digests differ.
 compare() {
   if [ "$2" = "$3" ] && [[ "$2" == "digest "* ]]; then echo "$1: $2"; else
     echo "$1: $2, wanted: $3"
@@ -44,7 +44,7 @@ done
 few=$(digest "$first" "$fewest")
 compare "jitless, seeds 1..$fewest" "$(digest "$first" "$fewest" "NODE_OPTIONS=--jitless --no-warnings")" "$few"
 
-# A check runs each seed a second time, with servers made and listed, and their bags kept, in another order.
+# --check runs each seed a second time with servers created and listed, and unordered collections iterated, in a different order.
 if npx -y -p "node@$first" node --import tsx sim/main.ts --seeds "1..$fewer" --check --no-shrink --jobs "$jobs"; then
   echo "another order, seeds 1..$fewer: the same"
 else

@@ -1,4 +1,4 @@
-/** Digests for tests, by node:crypto and an implementation that the kernel does not use for it. */
+/** Hash functions for tests. They use implementations that are independent of those in the product. */
 import { blake2b } from "@noble/hashes/blake2.js";
 import { createHash } from "node:crypto";
 import type { DigestBytes } from "../kernel/index/parse.ts";

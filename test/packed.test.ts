@@ -1,10 +1,16 @@
-/** What users get is a package: the pages that its pages name are in it, and it needs no other package but the native one. */
+/**
+ * Checks the published npm package: its documentation is self-contained, and its only dependency is the prebuilt native
+ * module.
+ */
 import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { dirname, join, normalize } from "node:path";
 import { expect, test } from "vitest";
 
-/** Relative links of Markdown, and names of pages as this project writes them: `docs/NAME.md`, or `NAME.md` for one beside. */
+/**
+ * Returns the paths that a page refers to, either as relative links or as inline code such as `docs/NAME.md` or
+ * `NAME.md` (a sibling page).
+ */
 function namedIn(page: string, text: string): readonly string[] {
   const links = Array.from(text.matchAll(/\]\((?!\w+:|#)([^)#\s]+)/g), ([, to = ""]) =>
     join(dirname(page), to),
@@ -16,7 +22,7 @@ function namedIn(page: string, text: string): readonly string[] {
   return [...links, ...names].map(normalize);
 }
 
-test("the package has every page that one of its pages names", () => {
+test("the npm package contains every file that its documentation refers to", () => {
   const listed = execFileSync("npm", ["pack", "--dry-run", "--json", "--ignore-scripts"], {
     encoding: "utf8",
   });
@@ -38,9 +44,9 @@ test("the package has every page that one of its pages names", () => {
   ]);
 });
 
-test("an installation brings no package that has to be compiled", () => {
+test("installing the npm package requires no compilation", () => {
   const { dependencies } = JSON.parse(readFileSync("package.json", "utf8")) as { dependencies: object };
-  expect(Object.keys(dependencies)).toEqual(["koffi"]); // its binaries are packages of their own
+  expect(Object.keys(dependencies)).toEqual(["koffi"]); // koffi ships prebuilt binaries as separate packages.
   const { packages } = JSON.parse(readFileSync("package-lock.json", "utf8")) as {
     packages: Readonly<Record<string, { readonly hasInstallScript?: true; readonly optional?: true }>>;
   };

@@ -1,11 +1,11 @@
-/** An index as text with its id, in one call. */
+/** Test helper that serialises an index and computes its image ID in one call. */
 import type { ImageId } from "../kernel/ids.ts";
 import type { IndexBody } from "../kernel/index/builder.ts";
 import type { DigestBytes } from "../kernel/index/parse.ts";
 import { printUnsealed, seal } from "../kernel/index/print.ts";
 import { toHex } from "../kernel/text.ts";
 
-/** @returns the whole text, and its id: the digest of the body. */
+/** Returns the complete index text and the image ID, which is the hash of the index body. */
 export function printIndex(
   index: IndexBody,
   digest: DigestBytes,

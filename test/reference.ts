@@ -1,10 +1,10 @@
-/** Tables of the documentation, for tests that compare them with the types and tables of the source. */
+/** Reads Markdown tables from the documentation, for tests that compare them with the source code. */
 import { readFileSync } from "node:fs";
 
-/** Cells of a row as they are written. */
+/** The raw text of each cell in a table row. */
 export type TableRow = readonly string[];
 
-/** The rows of the first table below a heading, without its head. */
+/** Returns the rows of the first table under a heading, without the header row. */
 export function tableBelow(page: string, heading: string): readonly TableRow[] {
   const lines = readFileSync(page, "utf8").split("\n");
   const start = lines.findIndex((line) => /^#+ /.test(line) && line.replace(/^#+ /, "") === heading);
@@ -23,7 +23,7 @@ export function tableBelow(page: string, heading: string): readonly TableRow[] {
   );
 }
 
-/** What a cell has in backquotes. */
+/** Returns the contents of the inline code spans in a table cell. */
 export function codeIn(cell: string | undefined): readonly string[] {
   return Array.from((cell ?? "").matchAll(/`([^`]+)`/g), ([, code]) => code ?? "");
 }

@@ -1,6 +1,10 @@
-/** Lets a process of the tests load TypeScript. A flag of Node would do the same, and slow down each thread that a test starts. */
+/**
+ * Registers the tsx loader, so that a test process can import TypeScript. A Node flag would do the same, but would also
+ * slow down every worker thread that a test starts.
+ */
 import { register } from "tsx/esm/api";
 
-const REGISTERED = Symbol.for("tsx is registered"); // this file runs before each test file
+/** Guards against registering twice, because Vitest runs this file before each test file. */
+const REGISTERED = Symbol.for("tsx is registered");
 
 if (!(REGISTERED in globalThis)) Object.assign(globalThis, { [REGISTERED]: register() });

@@ -1,15 +1,21 @@
-/** What a command of the repository says about a wrong command line. */
+/** Shared argument handling and usage errors for the repository's npm scripts. */
 import { writeSync } from "node:fs";
 
 export const EXIT_USAGE = 64;
 
-/** @param command  as `npm run` knows it */
+/**
+ * Prints a usage error and returns the exit status for it.
+ * @param command The name of the npm script.
+ */
 export function wrongUsage(command: string, what: string): number {
   process.stderr.write(`${command}: ${what}\nnpm run ${command} -- --help tells more\n`);
   return EXIT_USAGE;
 }
 
-/** For a command that takes no argument: its status when there is one or `--help`, else null. */
+/**
+ * Handles the arguments of a script that takes none. Returns the exit status after `--help` or an unexpected argument,
+ * or null if the script should run.
+ */
 export function withoutArguments(command: string, about: string): number | null {
   const [first] = process.argv.slice(2);
   if (first === undefined) return null;
@@ -18,7 +24,10 @@ export function withoutArguments(command: string, about: string): number | null 
   return 0;
 }
 
-/** The options of this process. `--help` ends it with the help, and an exception of `parse` as a wrong command line. */
+/**
+ * Parses this process's arguments. Exits after printing the help for `--help`, and with a usage error if `parse`
+ * throws.
+ */
 export function optionsOf<T>(command: string, help: string, parse: (args: readonly string[]) => T): T {
   const args = process.argv.slice(2);
   if (args.includes("--help") || args.includes("-h")) {
@@ -40,7 +49,7 @@ export function wholeNumber(text: string, least = 0, most = 10 ** 12): number | 
   return /^\d+$/.test(text) && Number(text) >= least && Number(text) <= most ? Number(text) : null;
 }
 
-/** The value of an option that counts from 1; null where it is not given. */
+/** Parses an option whose value is a positive integer. Returns null if the option is absent. */
 export function countOf(option: string, text: string | undefined): number | null {
   if (text === undefined) return null;
   return wholeNumber(text, 1) ?? refuse(`${option} ${text}: write a whole number from 1`);

@@ -143,7 +143,10 @@ export async function openStorageThreads(options: StorageThreadsOptions): Promis
   function answer(op: OpId, result: DiskResult): void {
     const place = placed.get(op);
     const done = waiting.get(op);
-    assert(place !== undefined && done !== undefined, "a thread only returns results for requests assigned to it");
+    assert(
+      place !== undefined && done !== undefined,
+      "a thread only returns results for requests assigned to it",
+    );
     if (place.slow) place.thread.slow -= 1;
     else place.thread.quick -= 1;
     if (place.slot !== null) room.free(place.slot);

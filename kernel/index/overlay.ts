@@ -20,7 +20,10 @@ export function overlay(lower: IndexBody, upper: IndexBody): IndexBody {
 /** Like `overlay`, but also returns the ranges of entries that were copied from the lower tree. */
 export function overlaid(lower: IndexBody, upper: IndexBody): Copied {
   const { hashName, blockBytes } = lower;
-  assert(upper.hashName === hashName && upper.blockBytes === blockBytes, "both trees have the same hash algorithm and block size");
+  assert(
+    upper.hashName === hashName && upper.blockBytes === blockBytes,
+    "both trees have the same hash algorithm and block size",
+  );
   const builder = createBuilder(hashName, blockBytes, false, {
     entries: lower.entryCount + upper.entryCount,
     directories: lower.directoryStarts.length + upper.directoryStarts.length,

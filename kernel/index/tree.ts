@@ -68,7 +68,10 @@ export function indexOfTree(top: Folder, { hashName, blockBytes }: IndexBody): I
     addDirectory(builder, (path === "" ? "/" : path) as ByteString);
     for (const [name, leaf] of sorted(folder.leaves)) {
       if (leaf.kind === "local") continue;
-      assert(leaf.index.hashName === hashName && leaf.index.blockBytes === blockBytes, "all source indexes have the same hash algorithm and block size");
+      assert(
+        leaf.index.hashName === hashName && leaf.index.blockBytes === blockBytes,
+        "all source indexes have the same hash algorithm and block size",
+      );
       const entry = entryOf(leaf.index, leaf.entry);
       const own = name as ByteString;
       if (entry.kind === "link") addLink(builder, own, entry.target);

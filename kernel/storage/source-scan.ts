@@ -101,10 +101,7 @@ export function settleMs(attempt: number): number {
 /** For a scan with no requests in flight, returns the time at which `planScan` will have more work. */
 export function resumesAt({ phase }: SourceScan): MonoMs {
   if (phase.kind === "waiting") return phase.until;
-  assert(
-    phase.kind === "digesting",
-    "an idle scan is waiting for its next attempt or for its verification",
-  );
+  assert(phase.kind === "digesting", "an idle scan is waiting for its next attempt or for its verification");
   return phase.pass.verifyAt;
 }
 

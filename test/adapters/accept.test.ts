@@ -1,3 +1,7 @@
+/**
+ * Tests batch accepting: the listener drains its backlog in one event-loop iteration, so that a flood of rejected
+ * connections does not delay other clients.
+ */
 import { once } from "node:events";
 import { type AddressInfo, connect, createServer, type Socket } from "node:net";
 import { afterEach, expect, test } from "vitest";
@@ -10,7 +14,7 @@ afterEach(() => {
   for (const end of ends.splice(0)) end();
 });
 
-/** A server that admits nobody from the address of the strangers, and so many others that come while it is busy. */
+/** Starts an echo server that rejects connections from the address `strangers` and accepts all others. */
 async function open(host: string, strangers: string) {
   const entered: string[] = [];
   const greeted: Socket[] = [];
@@ -31,7 +35,7 @@ async function open(host: string, strangers: string) {
   await once(server, "listening");
   ends.push(() => server.close());
   const { port } = server.address() as AddressInfo;
-  /** Each says a word at once; what each hears until the end. */
+  /** Connects `count` clients. Each client sends its index at once and records the response until the socket closes. */
   function come(from: string, count: number): { heard: string; ended: boolean }[] {
     return Array.from({ length: count }, (_, at) => {
       const own = { heard: "", ended: false };
@@ -45,13 +49,13 @@ async function open(host: string, strangers: string) {
   return { entered, greeted, welcomed, come, left: () => left };
 }
 
-/** Nobody is accepted meanwhile, and all wait. */
+/** Blocks the event loop, so that new connections pile up in the listen backlog. */
 function work(ms: number): void {
   const end = performance.now() + ms;
   while (performance.now() < end);
 }
 
-test("a client behind many strangers does not wait for as many turns", async () => {
+test("accepts a client queued behind 300 rejected connections in fewer than 100 event-loop iterations", async () => {
   const { entered, greeted, come } = await open("127.0.0.1", "127.0.0.66");
   const strangers = come("127.0.0.66", 300);
   const [honest] = come("127.0.0.7", 1);
@@ -67,7 +71,7 @@ test("a client behind many strangers does not wait for as many turns", async () 
 });
 
 test.each(["127.0.0.1", "::1"])(
-  "all clients that come at once to %s are heard, counted and shown",
+  "accepts, counts and serves 100 clients that connect to %s simultaneously",
   async (host) => {
     const { entered, welcomed, greeted, come, left } = await open(host, "no address");
     const guests = come(host, 100);

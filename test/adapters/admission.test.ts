@@ -1,3 +1,7 @@
+/**
+ * Tests the limits on inbound connections (per address, in total, eviction of idle ones) and the deadline of an
+ * outbound handshake.
+ */
 import { createServer } from "node:net";
 import { afterEach, expect, test } from "vitest";
 import { networkOf } from "../../adapters/net/address.ts";
@@ -11,7 +15,7 @@ afterEach(async () => {
   for (const end of ends.splice(0)) await end();
 });
 
-test("no stranger has more than a part, all of them no more than the bound, and a peer still comes in", () => {
+test("limits unlisted hosts per address and in total, and still accepts peers", () => {
   const admission = createAdmission({
     connectionsMax: 40,
     perAddressMax: 10,
@@ -26,7 +30,7 @@ test("no stranger has more than a part, all of them no more than the bound, and 
   expect(enter("10.0.0.2", 1).length).toBe(1);
 });
 
-test("a connection that ends makes room, also when the peer list has changed meanwhile", () => {
+test("frees the slot of a closed connection even if the peer list has changed since it opened", () => {
   const peers = new Set(["10.0.0.1"]);
   const admission = createAdmission({
     connectionsMax: 8,
@@ -36,7 +40,7 @@ test("a connection that ends makes room, also when the peer list has changed mea
   const guests = Array.from({ length: 16 }, () => admission.enter("10.0.0.1"));
   expect(guests.includes(null)).toBe(false);
   peers.clear();
-  expect(admission.enter("192.0.2.1")).toBe(null); // those sixteen are strangers now
+  expect(admission.enter("192.0.2.1")).toBe(null); // the 16 open connections now count as unlisted
   for (const guest of guests) guest?.leave();
   expect(admission.enter("192.0.2.1")).not.toBe(null);
 });
@@ -44,7 +48,7 @@ test("a connection that ends makes room, also when the peer list has changed mea
 const DISPLACEABLE_MS = 600;
 const later = () => new Promise((done) => setTimeout(done, DISPLACEABLE_MS));
 
-test("a connection that asks for nothing gives way: the oldest of the own address, or of that with most of them", async () => {
+test("evicts the oldest idle connection of the same address, or else of the address with the most idle connections", async () => {
   const admission = createAdmission({ connectionsMax: 9, perAddressMax: 5, isPeer: undefined });
   const gone: string[] = [];
   function enter(host: string, name: string, isBusy = false): boolean {
@@ -64,12 +68,12 @@ test("a connection that asks for nothing gives way: the oldest of the own addres
   expect(gone).toEqual(["idle 1", "idle 2"]);
 });
 
-test("with a limit of zero every connection is refused", () => {
+test("rejects every connection when the limit is zero", () => {
   const admission = createAdmission({ connectionsMax: 0, perAddressMax: 1, isPeer: undefined });
   expect(admission.enter("192.0.2.1")).toBe(null);
 });
 
-test("a connection that has ended or was displaced is not counted twice, and does not come back", async () => {
+test("releases a closed or evicted connection only once, and ignores later calls on it", async () => {
   const admission = createAdmission({ connectionsMax: 2, perAddressMax: 2, isPeer: undefined });
   const first = admission.enter("192.0.2.1");
   first?.idle(() => first.leave());
@@ -90,11 +94,11 @@ test.each([
   ["2001:db8::6", "2001:db8:0:0::/64"],
   ["::1", "0:0:0:0::/64"],
   ["fe80::1%eth0", "fe80:0:0:0::/64"],
-])("%s belongs to %s", (host, network) => {
+])("groups the address %s under the network %s", (host, network) => {
   expect(networkOf(host)).toBe(network);
 });
 
-test("a handshake that is answered byte by byte has one deadline", async () => {
+test("times out a handshake whose response trickles in byte by byte", async () => {
   const slow = createServer((socket) => {
     const timer = setInterval(() => socket.write("H"), 200);
     socket.on("error", () => {});

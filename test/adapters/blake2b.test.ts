@@ -1,3 +1,4 @@
+/** Tests the two BLAKE2b implementations (libsodium and WebAssembly) against a known vector and against each other. */
 import { randomBytes } from "node:crypto";
 import { expect, test } from "vitest";
 import { createBlake2b, loadSodium } from "../../adapters/blake2b.ts";
@@ -7,18 +8,18 @@ const wasm = await createBlake2b(false);
 function digestBy(hash: typeof wasm, bytes: Uint8Array): string {
   const into = Buffer.alloc(34, 0xaa);
   hash(bytes, into, 1);
-  expect([into[0], into[33]]).toEqual([0xaa, 0xaa]); // nothing is written beside it
+  expect([into[0], into[33]]).toEqual([0xaa, 0xaa]); // the bytes on both sides of the digest are untouched
   return into.toString("hex", 1, 33);
 }
 
-test("the digest of nothing is that of b2sum -l 256", () => {
+test("matches b2sum -l 256 for empty input", () => {
   expect(digestBy(wasm, new Uint8Array())).toBe(
     "0e5751c026e543b2e8ab2eb06099daa1d1e5df47778f7787faab45cdf12fe3a8",
   );
 });
 
-test("libsodium and WebAssembly make the same digests, of any length and any part of a buffer", async () => {
-  const best = await createBlake2b(); // WebAssembly itself where the system has no libsodium
+test("libsodium and WebAssembly produce the same digest for any length and buffer offset", async () => {
+  const best = await createBlake2b(); // falls back to WebAssembly if libsodium is not installed
   const bytes = randomBytes(100_000);
   for (const [start, end] of [
     [0, 0],
@@ -31,6 +32,6 @@ test("libsodium and WebAssembly make the same digests, of any length and any par
     expect(digestBy(best, bytes.subarray(start, end))).toBe(digestBy(wasm, bytes.subarray(start, end)));
 });
 
-test("a library that is not there, or is another one, is not used", () => {
+test("loadSodium returns null for a missing library or one that is not libsodium", () => {
   expect(loadSodium(["libno-such-thing.so.1", "libc.so.6"])).toBeNull();
 });

@@ -1,4 +1,7 @@
-/** Threads and processes run what is compiled: brings `dist/` up to date once for all test files that ask. */
+/**
+ * Rebuilds `dist/` when the sources are newer, because worker threads and child processes run compiled code. A lock
+ * directory keeps parallel test files from building at the same time.
+ */
 import { execFileSync } from "node:child_process";
 import { mkdirSync, readdirSync, rmdirSync, statSync } from "node:fs";
 import { join } from "node:path";
@@ -6,9 +9,9 @@ import { fileURLToPath } from "node:url";
 
 const ROOT = fileURLToPath(new URL("../../", import.meta.url));
 const LOCK = `${ROOT}node_modules/.ciruela-build`;
-const LOCK_MS_MAX = 60_000; // a builder that was killed leaves its lock
+const LOCK_MS_MAX = 60_000; // an older lock was left behind by a killed build
 
-/** Where the programs are that tests start by the dozen. */
+/** Directory of the compiled entry points that tests spawn. */
 export const PROGRAMS = join(ROOT, "dist/adapters");
 
 export async function build(): Promise<void> {
@@ -32,7 +35,7 @@ function locked(): boolean {
   }
 }
 
-/** All files are written each time, so that any one of them tells when that was. */
+/** Returns the time of the last build. Every build rewrites all files, so the mtime of any one file will do. */
 function built(): number {
   return statSync(`${ROOT}dist/adapters/disk/storage-thread.js`, { throwIfNoEntry: false })?.mtimeMs ?? 0;
 }

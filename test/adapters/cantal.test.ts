@@ -1,3 +1,4 @@
+/** Tests peer discovery through Cantal: parsing of its peer list, and the poller that reports changes. */
 import { createServer, type Server } from "node:http";
 import type { AddressInfo } from "node:net";
 import { afterEach, expect, test } from "vitest";
@@ -38,18 +39,18 @@ test.each([
   [{ primary_addr: null }, []],
   [{ primary_addr: "n1:22682" }, []],
   [{ primary_addr: "10.0.0.1" }, []],
-])("a peer with %j", (more, wanted) => {
+])("parses or skips a Cantal peer with the fields %j", (more, wanted) => {
   expect(parse({ peers: [peer(more)] })).toEqual(wanted);
 });
 
 test.each(["", "{", "[]", "null", '{"peers":{}}', '{"__proto__":{"peers":[]}}'])(
-  "%j is no answer",
+  "rejects the malformed Cantal response %j",
   (page) => {
     expect(parse(page)).toBe(null);
   },
 );
 
-/** What is told of these answers, one after the other; the clock goes on by so many seconds with each. */
+/** Feeds the responses to the poller, `seconds` apart on a fake clock, and returns the updates that it reports. */
 async function toldOf(pages: readonly string[], seconds: number): Promise<readonly string[]> {
   const asked: (string | undefined)[] = [];
   const server: Server = createServer((request, response) => {
@@ -62,7 +63,7 @@ async function toldOf(pages: readonly string[], seconds: number): Promise<readon
   let answers = 0;
   const real = createPages({ localHost: "0.0.0.0" });
   const watch = createCantalWatch({
-    // The first answer comes over the network; the others need not wait for the timer.
+    // Only the first response uses the network. The others are injected, to avoid waiting for the poll timer.
     pages: {
       get(address, path, done) {
         real.get(address, path, (body) => {
@@ -88,7 +89,7 @@ async function toldOf(pages: readonly string[], seconds: number): Promise<readon
 const ONE = JSON.stringify({ peers: [peer({})] });
 const NONE = JSON.stringify({ peers: [] });
 
-test("what cantal says is told when it changes, and what it does not answer changes nothing", async () => {
+test("reports the peer list only when it changes, and keeps it when Cantal fails to respond", async () => {
   expect(await toldOf(["broken", ONE, "broken", ONE], 1)).toEqual(["10.0.0.1:1"]);
   expect(await toldOf([ONE, "", "", ""], 1)).toEqual([
     "10.0.0.1:1",
@@ -96,7 +97,7 @@ test("what cantal says is told when it changes, and what it does not answer chan
   ]);
 });
 
-test("a cantal that has just started knows no peer: the peers of before stay for ten minutes, and that is told", async () => {
+test("keeps the previous peers for ten minutes and warns when a restarted Cantal lists none", async () => {
   const other = JSON.stringify({ peers: [peer({ primary_addr: "10.0.0.2:1" })] });
   expect(await toldOf([ONE, NONE, NONE, other], 100)).toEqual([
     "10.0.0.1:1",

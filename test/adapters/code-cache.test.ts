@@ -1,4 +1,7 @@
-/** A small program in a folder like `dist/`, started again and again: which compiled code counts, and where it is kept. */
+/**
+ * Tests the V8 code cache by repeatedly starting a small program in a copy of the `dist/` layout: when cached code is
+ * trusted, and where it is stored.
+ */
 import { execFileSync } from "node:child_process";
 import {
   chmodSync,
@@ -17,7 +20,7 @@ import { join } from "node:path";
 import { afterEach, beforeAll, beforeEach, expect, test } from "vitest";
 import { build } from "./built.ts";
 
-const OTHER = 65_534; // nobody
+const OTHER = 65_534; // UID of the user `nobody`
 let folder = "";
 let dist = "";
 let cache = "";
@@ -41,7 +44,7 @@ type Run = {
   readonly uid?: number;
 };
 
-/** Whether the program was started with code that was there; it has to do its work in any case. */
+/** Runs the program, checks its output, and returns true if it started from cached code. */
 function isCached({ flags = [], env = {}, uid = process.geteuid?.() ?? 0 }: Run = {}): boolean {
   const script = `
     const vm = require("node:vm"), { Script } = vm;
@@ -68,35 +71,36 @@ const only = (place: string): string => {
   return join(place, names[0] ?? "");
 };
 
-test("the second start uses the code of the first", () => {
+test("reuses the cached code on the second start", () => {
   expect([isCached(), isCached()]).toEqual([false, true]);
   expect(statSync(cache).mode & 0o777).toBe(0o755);
 });
 
-test("another program, and other flags of V8, have code of their own", () => {
+test("keeps separate cache entries for different programs and different V8 flags", () => {
   isCached();
   expect([isCached({ flags: ["--no-opt"] }), isCached({ flags: ["--no-opt"] }), isCached()]).toEqual([
     false,
     true,
     true,
   ]);
-  writeFileSync(join(dist, "code", "program.js"), `console.log("answer", (() => 7 * 6)());`); // of the same length
+  // Same length as the original.
+  writeFileSync(join(dist, "code", "program.js"), `console.log("answer", (() => 7 * 6)());`);
   expect(isCached()).toBe(false);
   expect(readdirSync(cache)).toHaveLength(3);
 });
 
 test.each([
-  ["a bit is another", (bytes: Buffer) => bytes.fill((bytes[400] ?? 0) ^ 1, 400, 401)],
-  ["its end is missing", (bytes: Buffer) => bytes.subarray(0, 500)],
+  ["one bit is flipped", (bytes: Buffer) => bytes.fill((bytes[400] ?? 0) ^ 1, 400, 401)],
+  ["it is truncated", (bytes: Buffer) => bytes.subarray(0, 500)],
   ["it is empty", () => Buffer.alloc(0)],
-])("damaged code is made anew: %s", (_, damage) => {
+])("regenerates a corrupted cache file: %s", (_, damage) => {
   isCached();
   const file = only(cache);
   writeFileSync(file, damage(readFileSync(file)));
   expect([isCached(), isCached()]).toEqual([false, true]);
 });
 
-test("code counts only where no other user can write", () => {
+test("ignores a cache directory or file that other users can write to", () => {
   const run = { env: { HOME: "" } };
   isCached(run);
   chmodSync(cache, 0o777);
@@ -106,28 +110,28 @@ test("code counts only where no other user can write", () => {
   expect([isCached(run), isCached(run)]).toEqual([false, true]);
 });
 
-test("a relative XDG_CACHE_HOME is ignored", () => {
+test("ignores a relative XDG_CACHE_HOME", () => {
   mkdirSync(cache);
   chmodSync(cache, 0o777);
   mkdirSync(join(folder, "relative"));
-  isCached({ env: { XDG_CACHE_HOME: join(folder, "relative").slice(1) } }); // the program runs in /
+  isCached({ env: { XDG_CACHE_HOME: join(folder, "relative").slice(1) } }); // the program's working directory is /
   expect(readdirSync(join(folder, "relative"))).toEqual([]);
   only(join(folder, "home/.cache/ciruela/code"));
 });
 
-test("a module of Node that is loaded late has all its members", () => {
+test("a lazily loaded Node module exposes all its properties", () => {
   const text = `const late = require("node:child_process"), all = Object.getOwnPropertyNames(late);
     console.log("answer", all.includes("spawn") && typeof late.spawn === "function" ? 42 : 0);`;
   writeFileSync(join(dist, "code", "program.js"), text);
   isCached();
 });
 
-test("it can be switched off", () => {
+test("CIRUELA_NO_CODE_CACHE disables the cache", () => {
   expect(isCached({ env: { CIRUELA_NO_CODE_CACHE: "1" } })).toBe(false);
   expect(readdirSync(dist)).not.toContain("cache");
 });
 
-test.runIf(process.geteuid?.() === 0)("code of another user does not count", () => {
+test.runIf(process.geteuid?.() === 0)("ignores cached code owned by another user", () => {
   isCached();
   chownSync(only(cache), OTHER, OTHER);
   expect(isCached()).toBe(false);
@@ -136,7 +140,7 @@ test.runIf(process.geteuid?.() === 0)("code of another user does not count", () 
 });
 
 test.runIf(process.geteuid?.() === 0)(
-  "users of a program of root use what root has, or else their own",
+  "a user of a root-owned installation uses root's cache if it exists, and a private cache otherwise",
   () => {
     const home = join(folder, "home");
     chownSync(home, OTHER, OTHER);
@@ -149,7 +153,7 @@ test.runIf(process.geteuid?.() === 0)(
   },
 );
 
-test.runIf(process.geteuid?.() === 0)("a service uses the folder that systemd has made for it", () => {
+test.runIf(process.geteuid?.() === 0)("a service uses the CACHE_DIRECTORY that systemd provides", () => {
   const service = join(folder, "service");
   mkdirSync(service, { mode: 0o755 });
   chownSync(service, OTHER, OTHER);
@@ -158,10 +162,10 @@ test.runIf(process.geteuid?.() === 0)("a service uses the folder that systemd ha
   expect(readdirSync(join(service, "code"))).toHaveLength(1);
 });
 
-test.runIf(process.geteuid?.() === 0)("a start without any folder to write in is a start", () => {
+test.runIf(process.geteuid?.() === 0)("starts without a cache when no directory is writable", () => {
   const env = { HOME: "/proc/nowhere" };
   expect([isCached({ uid: OTHER, env }), isCached({ uid: OTHER, env })]).toEqual([false, false]);
-  // The home of another user, as `sudo` leaves it.
+  // HOME belongs to another user, as it can under `sudo`.
   chownSync(dist, OTHER, OTHER);
   chownSync(join(folder, "home"), OTHER, OTHER);
   expect(isCached()).toBe(false);

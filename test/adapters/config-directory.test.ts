@@ -1,3 +1,7 @@
+/**
+ * Tests the parser for `configs/NAME.yaml`: defaults, compatibility with 0.6.12, and the exact text and position of
+ * each error.
+ */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import {
@@ -20,7 +24,7 @@ function problemsOf(text: string | Uint8Array): readonly string[] {
   return parsed.ok ? [] : parsed.problems.map(printProblem);
 }
 
-test("the defaults are those of 0.6.12, and the hash is the vector's", () => {
+test("uses the defaults of 0.6.12, and computes the config hash of the test vector", () => {
   expect(parse(GOOD)).toEqual({
     ok: true,
     keyNames: [],
@@ -42,14 +46,14 @@ test("the defaults are those of 0.6.12, and the hash is the vector's", () => {
   });
 });
 
-test("docs/reference/configuration.md has every option that there is, and no other", () => {
+test("docs/reference/configuration.md lists exactly the supported options", () => {
   const named = tableBelow("docs/reference/configuration.md", "`configs/NAME.yaml`").flatMap(([option]) =>
     codeIn(option),
   );
   expect(named.toSorted(compareText)).toEqual(DIRECTORY_OPTIONS.toSorted(compareText));
 });
 
-test("all options, in both spellings, both styles, with comments, quotes, an alias and CRLF", () => {
+test("parses every option, with - or _ in names, comments, quotes, an alias and CRLF", () => {
   const text = `# images of a
 directory: "/srv/a"
 append_only: 'false'
@@ -86,7 +90,7 @@ keep-recent: 1day 12h
 });
 
 test.each([["num_levels: 3\nnum-levels: 4\n"], ["num-levels: 4\nnum_levels: 3\n"]])(
-  "of two spellings the one with _ wins: %j",
+  "prefers the spelling with _ when an option is given in both spellings: %j",
   (levels) => {
     const parsed = parse(`directory: /srv/a\nappend-only: true\n${levels}`);
     expect(parsed).toMatchObject({ ok: true, directory: { numLevels: 3 } });
@@ -105,17 +109,17 @@ const DURATION = 'use a number and a unit, such as "2 days" or "1h 30min"';
 
 test.each<[string, string, readonly string[]]>([
   ["an empty file", "", MISSING],
-  ["comments alone", "# nothing\n", MISSING],
+  ["a file with only comments", "# nothing\n", MISSING],
   ["a list", "- a\n", [`a.yaml:1:1: ${NOT_MAPPING}`]],
-  ["a text", "hello\n", [`a.yaml:1:1: ${NOT_MAPPING}`]],
+  ["a plain string", "hello\n", [`a.yaml:1:1: ${NOT_MAPPING}`]],
   [
     "two documents",
     `${GOOD}---\na: b\n`,
     ["a.yaml:4:1: more than one YAML document: keep one mapping in each file"],
   ],
-  ["a required option left out", "directory: /srv/a\nappend-only: true\n", MISSING.slice(2)],
+  ["a missing required option", "directory: /srv/a\nappend-only: true\n", MISSING.slice(2)],
   [
-    "no levels",
+    "zero levels",
     GOOD.replace("levels: 1", "levels: 0"),
     [`a.yaml:3:13: num-levels is "0": ${LEVELS}; the 0.6.12 documentation mentions 0, but it never worked`],
   ],
@@ -125,50 +129,66 @@ test.each<[string, string, readonly string[]]>([
     [`a.yaml:3:13: num-levels is "17": ${LEVELS}`],
   ],
   ["negative levels", GOOD.replace("levels: 1", "levels: -1"), [`a.yaml:3:13: num-levels is "-1": ${WHOLE}`]],
-  ["half a level", GOOD.replace("levels: 1", "levels: 1.5"), [`a.yaml:3:13: num-levels is "1.5": ${WHOLE}`]],
   [
-    "a value left out",
+    "a fractional number of levels",
+    GOOD.replace("levels: 1", "levels: 1.5"),
+    [`a.yaml:3:13: num-levels is "1.5": ${WHOLE}`],
+  ],
+  [
+    "a missing value",
     GOOD.replace("levels: 1", "levels:"),
     ["a.yaml:3:1: num-levels is empty: add a value after the colon"],
   ],
-  ["yes", GOOD.replace("true", "yes"), ['a.yaml:2:14: append-only is "yes": use true or false']],
-  ["tRue", GOOD.replace("true", "tRue"), ['a.yaml:2:14: append-only is "tRue": use true or false']],
+  [
+    "yes for a boolean",
+    GOOD.replace("true", "yes"),
+    ['a.yaml:2:14: append-only is "yes": use true or false'],
+  ],
+  [
+    "tRue for a boolean",
+    GOOD.replace("true", "tRue"),
+    ['a.yaml:2:14: append-only is "tRue": use true or false'],
+  ],
   ["1 for a boolean", `${GOOD}auto-clean: 1\n`, ['a.yaml:4:13: auto-clean is "1": use true or false']],
   [
-    "a wrong unit",
+    "an unknown time unit",
     `${GOOD}keep-recent: 2 fortnights\n`,
     [
       'a.yaml:4:14: keep-recent is "2 fortnights": "fortnights" is not a unit; use ms, s, min, h, days or weeks',
     ],
   ],
-  ["a negative time", `${GOOD}keep-recent: -1 day\n`, [`a.yaml:4:14: keep-recent is "-1 day": ${DURATION}`]],
   [
-    "a quoted nothing",
+    "a negative duration",
+    `${GOOD}keep-recent: -1 day\n`,
+    [`a.yaml:4:14: keep-recent is "-1 day": ${DURATION}`],
+  ],
+  [
+    "an empty quoted string",
     `${GOOD}keep-recent: ""\n`,
     ["a.yaml:4:1: keep-recent is empty: add a value after the colon"],
   ],
   [
-    "keep nothing",
+    "a minimum of zero retained directories",
     `${GOOD}keep-min-directories: 0\n`,
     ['a.yaml:4:23: keep-min-directories is "0": use a number from 1 to 4294967295'],
   ],
   [
-    "keep 2^32",
+    "a maximum of 2^32 retained directories",
     `${GOOD}keep-max-directories: 4Gi\n`,
     ['a.yaml:4:23: keep-max-directories is "4Gi": use a number from 1 to 4294967295'],
   ],
   [
-    "a wrong letter",
+    "a misspelt option",
     `${GOOD}upload_key: [a]\n`,
     ['a.yaml:4:1: unknown option "upload_key": did you mean upload-keys?'],
   ],
   [
-    "a strange option",
+    "an unknown option",
     `${GOOD}colour: red\n`,
     ['a.yaml:4:1: unknown option "colour": remove it, or prefix it with _ to have it ignored'],
   ],
   [
-    "mixed spelling",
+    "a name that mixes - and _",
     `${GOOD}keep-min_directories: 1\n`,
     ['a.yaml:4:1: unknown option "keep-min_directories": did you mean keep-min-directories?'],
   ],
@@ -183,7 +203,7 @@ test.each<[string, string, readonly string[]]>([
     ["a.yaml:4:15: an entry in upload-keys is not a name: use a single name"],
   ],
   [
-    "an option twice",
+    "a duplicate option",
     `${GOOD}directory: /srv/b\n`,
     ['a.yaml:4:1: "directory" is already set on line 1: remove one of the two'],
   ],
@@ -193,7 +213,7 @@ test.each<[string, string, readonly string[]]>([
     ["a.yaml:1:12: directory is not a single value: write directory: VALUE"],
   ],
   [
-    "an include",
+    "an !Include tag",
     `${GOOD}upload-keys: !Include keys.yaml\n`,
     [
       'a.yaml:4:23: unsupported YAML tag "!Include": remove the tag',
@@ -201,12 +221,12 @@ test.each<[string, string, readonly string[]]>([
     ],
   ],
   [
-    "a tag that converts",
+    "a type conversion tag",
     `${GOOD}keep-min-directories: !!int 1\n`,
     ['a.yaml:4:29: unsupported YAML tag "tag:yaml.org,2002:int": remove the tag'],
   ],
   [
-    "a tab",
+    "indentation with a tab",
     "directory: /srv/a\nupload-keys:\n\t- a\n",
     ["a.yaml:3:1: Tabs are not allowed as indentation: indent with spaces"],
   ],
@@ -218,7 +238,7 @@ test.each<[string, string, readonly string[]]>([
     ],
   ],
   [
-    "several at once",
+    "several mistakes in one file",
     "directory: /srv/a\nappend-only: maybe\nnum-levels: x\nwhat: 1\n",
     [
       'a.yaml:4:1: unknown option "what": remove it, or prefix it with _ to have it ignored',
@@ -226,7 +246,7 @@ test.each<[string, string, readonly string[]]>([
       `a.yaml:3:13: num-levels is "x": ${WHOLE}`,
     ],
   ],
-])("%s", (_, text, problems) => {
+])("reports the exact error for %s", (_, text, problems) => {
   expect(problemsOf(text)).toEqual(problems);
 });
 
@@ -237,7 +257,7 @@ test.each([
     "a.yaml:4:23: keep-min-directories (5) is greater than keep-max-directories (3): lower the minimum or raise the maximum",
   ],
   [
-    "a name of a key that leaves the folder",
+    "a key name that contains a slash",
     "upload-keys: [ok, a/b]\n",
     'a.yaml:4:19: "a/b" is not a valid key name: use the name of a file in keys/ without the .key extension',
   ],
@@ -246,12 +266,12 @@ test.each([
     "auto-clean: true\nkeep-list-file:\n",
     "a.yaml:5:1: keep-list-file is empty, so no keep list is used: specify a file, or remove the line",
   ],
-])("what 0.6.12 runs with is taken, and told: %s", (_, more, told) => {
+])("accepts with a warning a mistake that 0.6.12 tolerates: %s", (_, more, told) => {
   const parsed = parse(`${GOOD}${more}`);
   expect(parsed.ok && parsed.doubts.map(printProblem)).toEqual([told]);
 });
 
-test("options come from other mappings by <<, and what is written beside it counts first", () => {
+test("merges options from other mappings with <<, and lets explicit options override them", () => {
   const read = (text: string) => {
     const parsed = parse(text);
     return parsed.ok ? parsed.directory : parsed.problems.map(printProblem);
@@ -274,7 +294,7 @@ test("options come from other mappings by <<, and what is written beside it coun
   ]);
 });
 
-test("bytes that are not UTF-8 are named with their line; a BOM is not in the way", () => {
+test("reports the line of invalid UTF-8, and accepts a BOM", () => {
   expect(problemsOf(Buffer.from(GOOD, "utf16le"))).toEqual([
     expect.stringMatching(/^a\.yaml:1:1: encoded as UTF-16 .*: save it as UTF-8/),
   ]);
@@ -284,7 +304,7 @@ test("bytes that are not UTF-8 are named with their line; a BOM is not in the wa
   expect(problemsOf(`\ufeff${GOOD}`)).toEqual([]);
 });
 
-test("lines may end with CR, as those of old Macs do", () => {
+test("accepts bare CR line endings", () => {
   expect(problemsOf(GOOD.replaceAll("\n", "\r"))).toEqual([]);
 });
 
@@ -293,18 +313,18 @@ test.each([
   [GOOD.replace("directory: ", "directory: \u00a0"), "a.yaml:1:12"],
   [GOOD.replace("true", "true\u00a0 # a note"), "a.yaml:2:18"],
   [`${GOOD}upload-keys:\n \u00a0- ci\n`, "a.yaml:5:2"],
-])("a no-break space, as web pages have them, is named where it stands: %j", (text, place) => {
+])("reports the position of a no-break space pasted from a web page: %j", (text, place) => {
   expect(problemsOf(text)).toEqual([
     `${place}: U+00A0, a no-break space, where a space is expected: replace it with an ordinary space`,
   ]);
 });
 
-test("a no-break space within a value, a note or a comment is accepted", () => {
+test("accepts a no-break space inside a value, an ignored option or a comment", () => {
   const text = `#\u00a0a\u00a0\n_note: b\u00a0\n${GOOD.replace("/srv/a", "/srv/a\u00a0b")}`;
   expect(problemsOf(text)).toEqual([]);
 });
 
-test("what the YAML library says is cut and does nothing to a terminal; depth and length have bounds", () => {
+test("truncates and escapes YAML library errors, and limits nesting depth and file size", () => {
   expect(problemsOf('"\\\u0007')).toContain(
     "a.yaml:1:2: Invalid escape sequence \\\\u0007: fix the YAML syntax",
   );
@@ -318,7 +338,7 @@ test("what the YAML library says is cut and does nothing to a terminal; depth an
   ]);
 });
 
-test("an alias bomb is a few problems, at once", () => {
+test("rejects a YAML alias bomb quickly with at most ten errors", () => {
   const levels = Array.from({ length: 30 }, (_, at) => {
     const before = at === 0 ? "x" : `*a${at - 1}`;
     return `_${at}: &a${at} [${Array.from({ length: 10 }, () => before).join(", ")}]\n`;
@@ -330,7 +350,7 @@ test("an alias bomb is a few problems, at once", () => {
   expect(performance.now() - start).toBeLessThan(5_000);
 });
 
-test("no text makes the reader throw, and what is refused says where and how to mend it", () => {
+test("never throws on random input, and every error has a position and a remedy", () => {
   const piece = fc.constantFrom(
     "directory",
     "append-only",

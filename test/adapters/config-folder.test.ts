@@ -1,3 +1,7 @@
+/**
+ * Tests loading a whole configuration directory from real files: base directories, keys and peers, with their errors
+ * and warnings.
+ */
 import { execFileSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -33,7 +37,7 @@ function readKeys(path: string) {
   return { keys: ringOf(files), ...rest };
 }
 
-/** The messages, with the folder's name left out. */
+/** Loads the configuration and returns its messages, with paths relative to the configuration directory. */
 function read(): { ok: boolean; problems: string[]; warnings: string[] } {
   const result = readFolder(folder, join(base, "db"));
   const short = (message: string): string => message.replaceAll(`${folder}/`, "");
@@ -44,7 +48,7 @@ function read(): { ok: boolean; problems: string[]; warnings: string[] } {
   };
 }
 
-test("a whole folder: directories sorted, the ring, the peers", () => {
+test("loads the sorted base directories, the keys and the peers, and ignores backup files", () => {
   write({
     "configs/b.yaml": `${GOOD.replace("/srv/a", "/srv/b")}upload-keys: [ci]\n`,
     "configs/a.yaml": GOOD,
@@ -75,7 +79,7 @@ test("a whole folder: directories sorted, the ring, the peers", () => {
   expect(result.folder.peers).toEqual([{ text: "10.0.0.1", host: "10.0.0.1", port: null }]);
 });
 
-test("enforced readers: a directory or key that does not exist is a warning", () => {
+test("warns when enforced download keys refer to a missing base directory or key", () => {
   write({
     "configs/a.yaml": `${GOOD}download-keys: [ci, ci, gone]\n`,
     "keys/ci.key": KEY_1,
@@ -97,7 +101,7 @@ test("enforced readers: a directory or key that does not exist is a warning", ()
   });
 });
 
-test("retired keys have the names of the others, and each a date", () => {
+test("loads retired keys under the same names as active keys, and requires an expiry date for each", () => {
   const dated = `expiry-time="20260101Z" ${KEY_1}`;
   const until = Date.UTC(2026, 0, 1);
   write({
@@ -122,7 +126,7 @@ test("retired keys have the names of the others, and each a date", () => {
   ]);
 });
 
-test("an empty or missing folder is a server that stands alone and holds nothing", () => {
+test("accepts an empty or missing configuration directory, and warns that there are no base directories or peers", () => {
   const warnings = [
     "configs:1:1: no such directory: the server has nothing to serve; create the directory and add a NAME.yaml file to it",
     "peers.txt:1:1: no such file: this server has no peers; list the other servers in this file, one per line",
@@ -132,7 +136,7 @@ test("an empty or missing folder is a server that stands alone and holds nothing
   expect(read()).toEqual({ ok: true, problems: [], warnings });
 });
 
-test("secrets that are mounted as links inside of the folder are read", () => {
+test("follows symlinks inside the configuration directory, as used by mounted secrets", () => {
   write({ "keys/..2024/ci.key": KEY_1, "..2024/master.key": KEY_1, "peers.txt": "" });
   symlinkSync("..2024", join(folder, "keys/..data"));
   symlinkSync("..data/ci.key", join(folder, "keys/ci.key"));
@@ -150,7 +154,7 @@ test("secrets that are mounted as links inside of the folder are read", () => {
   });
 });
 
-test("all problems of all files come at once", () => {
+test("reports the errors of all files in one pass", () => {
   write({
     "configs/a.yaml": `${GOOD}upload-keys: [nobody]\n`,
     "configs/b.yaml": "num-levels: 0\n",
@@ -190,7 +194,7 @@ test("all problems of all files come at once", () => {
   });
 });
 
-test("peers in lines that end with CR are all read; a file in UTF-16 is named as that", () => {
+test("reads peers.txt with CR line endings, and reports a UTF-16 file as such", () => {
   write({ "configs/a.yaml": GOOD, "peers.txt": "# two\r10.0.0.1\r10.0.0.2\r" });
   expect(readPeers(folder).peers.map(({ text }) => text)).toEqual(["10.0.0.1", "10.0.0.2"]);
   write({ "peers.txt": Buffer.from("\ufeff10.0.0.1\r\n", "utf16le") });
@@ -203,7 +207,7 @@ test("peers in lines that end with CR are all read; a file in UTF-16 is named as
   });
 });
 
-test("names of files: no part of a path, not UTF-8; a file where a folder belongs; one root for two", () => {
+test("reports a non-UTF-8 file name, a file in place of keys/, and two base directories with the same root", () => {
   write({ "configs/a.yaml": GOOD, "configs/b.yaml": GOOD, "peers.txt": "", keys: "a file" });
   writeFileSync(
     Buffer.concat([Buffer.from(`${folder}/configs/`), Buffer.from([0xff]), Buffer.from(".yaml")]),
@@ -221,7 +225,7 @@ test("names of files: no part of a path, not UTF-8; a file where a folder belong
   });
 });
 
-test("a directory in another one is told, whichever is read first; a longer name is none", () => {
+test("warns about nested base directories in either order, but not about a shared name prefix", () => {
   const at = (root: string) => `directory: ${root}\nappend-only: false\nnum-levels: 1\n`;
   const warningsOf = (a: string, b: string) => {
     write({ "configs/a.yaml": at(a), "configs/b.yaml": at(b), "peers.txt": "" });
@@ -235,7 +239,7 @@ test("a directory in another one is told, whichever is read first; a longer name
   expect(warningsOf("/srv/site", "/srv/site2")).toEqual([]);
 });
 
-test("a directory that is another one by a link is told", () => {
+test("warns about base directories that overlap through a symlink", () => {
   mkdirSync(join(base, "site"));
   symlinkSync("site", join(base, "link"));
   const at = (name: string) => GOOD.replace("/srv/a", join(base, name));
@@ -257,7 +261,7 @@ test.each([
   ["etc/configs", "is inside the configuration directory"],
   [".", "contains the database directory"],
   ["/", "contains the configuration directory"],
-])("no directory may be, hold or lie in what the server itself needs: %s", (name, says) => {
+])("rejects a base directory that overlaps the database or configuration directory: %s", (name, says) => {
   mkdirSync(join(base, "db"));
   symlinkSync("db", join(base, "link"));
   write({ "configs/a.yaml": GOOD.replace("/srv/a", resolve(base, name)), "peers.txt": "" });
@@ -268,14 +272,14 @@ test.each([
   );
 });
 
-test("while a server runs, sound lines count beside wrong ones", () => {
+test("readKeyFiles returns the valid keys of a file that also has invalid lines", () => {
   write({ "keys/ci.key": `nonsense\n${KEY_1}` });
   const { keys, problems } = readKeys(folder);
   expect(keys.named.get("ci")).toEqual([HEX_1]);
   expect(problems.length).toBe(1);
 });
 
-test("a directory that a unit of systemd keeps read-only is told as that", () => {
+test("suggests ReadWritePaths= for a read-only base directory, and permissions for EACCES", () => {
   expect(closedRoot("EROFS").join(": ")).toMatch(/^read-only: .*ReadWritePaths=/);
   expect(closedRoot("EACCES").join(": ")).toMatch(/^cannot be used \(EACCES\): give the server's user /);
 });

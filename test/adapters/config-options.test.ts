@@ -1,3 +1,4 @@
+/** Tests the command line of `ciruela-server`: defaults, usage errors, and reading the machine ID. */
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -37,7 +38,7 @@ const DEFAULTS = {
   disableFeature: [],
 };
 
-test("the defaults are those of 0.6.12", () => {
+test("uses the defaults of 0.6.12", () => {
   expect(parse(["--override-hostname", "n1"])).toEqual({
     kind: "run",
     options: { ...DEFAULTS, hostname: "n1" },
@@ -45,7 +46,7 @@ test("the defaults are those of 0.6.12", () => {
   expect(parse([])).toMatchObject({ kind: "run", options: { hostname: expect.stringMatching(/./) } });
 });
 
-test("every option, once with a space and once with =", () => {
+test("parses every option in both the --name value and --name=value forms", () => {
   const values: Readonly<Record<string, string>> = {
     "--config-base-dir": "/c",
     "--db-dir": "/d",
@@ -96,7 +97,7 @@ test("every option, once with a space and once with =", () => {
   expect(parse(["-c", "/x"])).toMatchObject({ options: { configBaseDir: "/x" } });
 });
 
-test("--version and --help are answers, also without a machine id", () => {
+test("prints --version and --help even without a machine ID", () => {
   expect(parse(["--version"], "")).toEqual({ kind: "print", text: "1.2.3\n" });
   const help = parse(["-h"], "");
   expect(help).toMatchObject({ kind: "print", text: expect.stringContaining("--check-config") });
@@ -157,7 +158,7 @@ test.each<[readonly string[], string]>([
     ["--override-machine-id=abc"],
     "option '--override-machine-id <hex32>' argument 'abc' is invalid. \"abc\" is not 32 hex digits.",
   ],
-])("%j is wrong usage", (args, what) => {
+])("exits with status 64 and a usage error for %j", (args, what) => {
   const text = `ciruela-server: ${what}\nTry ciruela-server --help\n`;
   expect(parse(args)).toEqual({ kind: "stop", exit: 64, text });
 });
@@ -167,21 +168,24 @@ test.each([
   [`${ID}\n\n`, "is not 32 hex digits"],
   [`${ID.slice(1)}\n`, "is not 32 hex digits"],
   ["uninitialized\n", "is not 32 hex digits"],
-])("the machine id file %j ends the start, unless it is overridden", (idText, what) => {
-  const file = join(folder, "machine-id");
-  const mend = "create it with systemd-machine-id-setup, or use --override-machine-id";
-  expect(parse([], idText)).toEqual({
-    kind: "stop",
-    exit: 78,
-    text: `ciruela-server: ${file} ${what}: ${mend}\n`,
-  });
-  expect(parse([`--override-machine-id=${ID}`], idText)).toMatchObject({
-    kind: "run",
-    options: { machineId: ID },
-  });
-});
+])(
+  "exits with status 78 when the machine ID file contains %j, unless the ID is overridden",
+  (idText, what) => {
+    const file = join(folder, "machine-id");
+    const mend = "create it with systemd-machine-id-setup, or use --override-machine-id";
+    expect(parse([], idText)).toEqual({
+      kind: "stop",
+      exit: 78,
+      text: `ciruela-server: ${file} ${what}: ${mend}\n`,
+    });
+    expect(parse([`--override-machine-id=${ID}`], idText)).toMatchObject({
+      kind: "run",
+      options: { machineId: ID },
+    });
+  },
+);
 
-test("--check-config checks the rest where the machine id is wrong", () => {
+test("--check-config still checks the configuration when the machine ID is invalid", () => {
   expect(parse(["--check-config", "-c", "conf"], "uninitialized\n")).toMatchObject({
     kind: "check_rest",
     options: { checkConfig: true, configBaseDir: "conf" },
@@ -189,7 +193,7 @@ test("--check-config checks the rest where the machine id is wrong", () => {
   });
 });
 
-test("a machine id without a final newline, and a missing file", () => {
+test("accepts a machine ID without a final newline, and reports a missing machine ID file", () => {
   expect(parse([], ID)).toMatchObject({ kind: "run", options: { machineId: ID } });
   const machineIdFile = join(folder, "none");
   expect(parseServerOptions([], { version: "1", machineIdFile })).toMatchObject({

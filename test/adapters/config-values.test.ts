@@ -1,3 +1,7 @@
+/**
+ * Tests the parsers for configuration values (durations, integers, lines of `peers.txt`) and the helpers that quote and
+ * read text.
+ */
 import { readFileSync } from "node:fs";
 import fc from "fast-check";
 import { expect, test } from "vitest";
@@ -23,7 +27,7 @@ test.each([
   ["999us 1us", 1],
   ["1500 ms", 1_500],
   ["0s", 0],
-] as const)("the duration %j is %d ms", (text, ms) => {
+] as const)("parses the duration %j as %d ms", (text, ms) => {
   expect(parseDuration(text)).toEqual({ ok: true, value: ms });
 });
 
@@ -45,11 +49,11 @@ test.each([
   ["\u0661 s", EXAMPLE],
   ["9".repeat(21) + "s", "use a smaller number"],
   ["99999999999999 years", "use a smaller number"],
-])("the duration %j is refused", (text, detail) => {
+])("rejects the duration %j", (text, detail) => {
   expect(parseDuration(text)).toEqual({ ok: false, code: "bad_duration", detail });
 });
 
-/** A second table of sizes, in milliseconds, against which the first is checked. */
+/** Milliseconds per unit. This is an independent copy of the parser's table, used as a reference. */
 const UNIT_MS: Readonly<Record<string, number>> = {
   millis: 1,
   msec: 1,
@@ -83,7 +87,7 @@ const UNIT_MS: Readonly<Record<string, number>> = {
   y: 31_557_600e3,
 };
 
-test("a duration is the sum of its pairs, however they are spaced", () => {
+test("parses a duration as the sum of its number and unit pairs, with any spacing", () => {
   const space = fc.constantFrom("", " ", "  ", "\t");
   const pair = fc.tuple(space, fc.nat(10_000), space, fc.constantFrom(...Object.keys(UNIT_MS)), space);
   fc.assert(
@@ -118,7 +122,7 @@ test.each([
   ["0x10ki", 16_384],
   ["0", 0],
   ["9007199254740991", Number.MAX_SAFE_INTEGER],
-] as const)("the integer %j is %d", (text, value) => {
+] as const)("parses the integer %j as %d", (text, value) => {
   expect(parseSize(text)).toEqual({ ok: true, value });
 });
 
@@ -142,11 +146,11 @@ test.each([
   ["1kk", WHOLE],
   ["9007199254740992", "use a smaller number"],
   ["9".repeat(81), WHOLE],
-])("the integer %j is refused", (text, detail) => {
+])("rejects the integer %j", (text, detail) => {
   expect(parseSize(text)).toEqual({ ok: false, code: "bad_integer", detail });
 });
 
-test("an integer reads the same in each base, with and without separators", () => {
+test("parses an integer identically in every base, with and without separators", () => {
   fc.assert(
     fc.property(fc.maxSafeNat(), (value) => {
       const decimal = String(value);
@@ -161,7 +165,7 @@ test("an integer reads the same in each base, with and without separators", () =
 const HOST =
   "write one host name or address per line, such as web1.example.org, 10.0.0.1, ::1 or [::1]:24783";
 
-test("peers: names, IPv4, IPv6 and ports, between comments, blanks and CRLF", () => {
+test("peers.txt: parses names, IPv4, IPv6 and ports among comments, blank lines and CRLF", () => {
   const text =
     "\ufeff# peers\r\nNode-1.example.org\r\n\r\n  10.0.0.1  \n::1\n[FE80::1]\n[::1]:1\nnode_2:65535\n-x";
   expect(parsePeers("peers.txt", text)).toEqual({
@@ -192,7 +196,7 @@ test.each([
     'peers.txt:1:1: a port is not allowed after the SRV name in "_ciruela._tcp.a:24783"',
   ],
   ["\u001b[2Jx", 'peers.txt:1:1: invalid host "\\u001b[2Jx"'],
-])("peers: the line %j is skipped with a warning, and the next one counts", (line, message) => {
+])("peers.txt: skips the invalid line %j with a warning, and reads the next line", (line, message) => {
   const { peers, warnings } = parsePeers("peers.txt", `${line}\ngood`);
   expect(warnings.map(printProblem)).toEqual([`${message}, line skipped: ${HOST}`]);
   expect(peers.map(({ host }) => host)).toEqual(["good"]);
@@ -209,12 +213,12 @@ test.each([
   ["\u001b[01;34mnode1\u001b[0m", "node1"],
   ["node1:5 ,", "node1:5"],
   [" , ", ""],
-])("peers: %j names %j", (line, hosts) => {
+])("peers.txt: parses the line %j as the hosts %j", (line, hosts) => {
   const { peers, warnings } = parsePeers("peers.txt", line);
   expect([peers.map(({ text }) => text).join(" "), warnings]).toEqual([hosts, []]);
 });
 
-test("peers: a list longer than the bound is cut, and says so", () => {
+test("peers.txt: truncates the list at 10,000 hosts with a warning", () => {
   const { peers, warnings } = parsePeers("peers.txt", "a\n".repeat(100_000));
   expect(peers.length).toBe(10_000);
   expect(warnings.map(printProblem)).toEqual([
@@ -222,12 +226,12 @@ test("peers: a list longer than the bound is cut, and says so", () => {
   ]);
 });
 
-test("text in a message is quoted, bounded and free of control characters", () => {
+test("quotes, truncates and escapes user text in error messages", () => {
   expect(shown("a\u009b\u202eb\n")).toBe('"a\\u009b\\u202eb\\n"');
   expect(shown("x".repeat(1_000))).toBe(`"${"x".repeat(60)}"...`);
 });
 
-test("a file is read whole, also where the system does not tell its size", () => {
+test("reads a whole file even if stat reports no size, as in /proc", () => {
   const read = readTextFile("/proc/version");
   expect(read).toMatchObject({ kind: "read", bytes: readFileSync("/proc/version") });
   expect(readTextFile("package.json")).toMatchObject({ kind: "read", bytes: readFileSync("package.json") });

@@ -1,3 +1,4 @@
+/** Tests that the server never follows a symlink when it reads or writes its own files in the database directory. */
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -22,14 +23,14 @@ function link(...names: readonly string[]): void {
   for (const name of names) symlinkSync(outside, join(db, name));
 }
 
-test("a mode is neither read nor written through a link", () => {
+test("does not read or write the mode file through a symlink", () => {
   link("mode", "mode.new");
   expect(readMode(db)).toBe("unreadable");
   expect(writeMode(db, "closed")).toBeNull();
   expect([readMode(db), readFileSync(outside, "utf8")]).toEqual(["closed", "mixed\n"]);
 });
 
-test("changes are not appended through a link", async () => {
+test("does not append to the change log through a symlink", async () => {
   link("changes.jsonl");
   const log = openChangeLog(db, () => 1);
   log.trace("image_removed", { path: "/site/a", image: "ab" });
@@ -37,7 +38,7 @@ test("changes are not appended through a link", async () => {
   expect([log.last(), readFileSync(outside, "utf8")]).toEqual([1, "mixed\n"]);
 });
 
-test("a file takes the place of a link, and leaves its target as it is", async () => {
+test("replaces a symlink with a regular file and leaves its target untouched", async () => {
   link("file", "file.new");
   await replaceOwn(db, "file", "new");
   expect([readOwn(db, "file"), readFileSync(outside, "utf8")]).toEqual(["new", "mixed\n"]);

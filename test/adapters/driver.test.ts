@@ -1,3 +1,4 @@
+/** Tests the driver, which feeds events to a state machine and executes its effects on the ports. */
 import { expect, test } from "vitest";
 import { createDriver } from "../../adapters/driver.ts";
 import type { Ports } from "../../adapters/port.ts";
@@ -8,7 +9,7 @@ import type { Address, Digest, MonoMs, Now, OpId } from "../../kernel/ids.ts";
 const NOW: Now = { mono: 5 as MonoMs, wall: 7 as Now["wall"] };
 const PEER = "127.0.0.2:24783" as Address;
 
-/** Ports that note what they were asked, and answer a digest at once, inside the call. */
+/** Returns fake ports that record each call. The digester invokes its callback synchronously. */
 function notedPorts(notes: string[]): Ports {
   const note = (text: string) => () => void notes.push(text);
   return {
@@ -30,7 +31,7 @@ function notedPorts(notes: string[]): Ports {
   };
 }
 
-test("effects are performed in order, and an answer inside one waits until all of them are done", () => {
+test("executes effects in order, and defers a synchronous result until all of them have run", () => {
   const notes: string[] = [];
   const answers = new Map<Event["kind"], readonly Effect[]>([
     [
@@ -68,7 +69,7 @@ test("effects are performed in order, and an answer inside one waits until all o
   ]);
 });
 
-test("a machine that throws does not leave the driver deaf", () => {
+test("keeps processing events after the state machine throws", () => {
   const notes: string[] = [];
   let first = true;
   const driver = createDriver(

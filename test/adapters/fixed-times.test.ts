@@ -13,7 +13,7 @@ afterEach(() => {
 test.each([
   [false, 0],
   [true, 300],
-])("with fixed timestamps %s, a second walk leaves %i files to read", (hasFixedTimes, unknown) => {
+])("with fixed timestamps %s, a second scan has to read %i files again", (hasFixedTimes, unknown) => {
   if (hasFixedTimes) vi.spyOn(last, "changedMs").mockReturnValue(1_700_000_000_000);
   vi.useFakeTimers({ toFake: ["Date"], now: Date.now() + 60_000 });
   const { source: root, db } = world.roots;
@@ -24,6 +24,6 @@ test.each([
   done(world, "done", { kind: "keep_digests", known: walk(), tree, text });
   const { found, older } = walk();
   expect(found.filter((isFound) => isFound === 0)).toHaveLength(unknown);
-  // The listing of the directory is not taken from the cache either.
+  // With fixed timestamps, the cached directory listing is not reused either.
   expect(older?.runs).toHaveLength(hasFixedTimes ? 0 : 1);
 });

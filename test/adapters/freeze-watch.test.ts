@@ -1,4 +1,4 @@
-/** A frozen file system is found by a try that waits. */
+/** Tests the detection of frozen file systems, which uses a probe that blocks until the file system is thawed. */
 import { mkdtempSync, readdirSync, rmSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -11,7 +11,7 @@ import type { RootName } from "../../kernel/storage/call.ts";
 const base = mkdtempSync(join(tmpdir(), "ciruela-freeze-"));
 afterAll(() => rmSync(base, { recursive: true, force: true }));
 
-test("a device has one try at a time, and is frozen from a minute after its beginning until its end", () => {
+test("runs one probe per device, and reports it as frozen once the probe has blocked for a minute", () => {
   let seconds = 0;
   const tries: (() => void)[] = [];
   const watch = createFreezeWatch(
@@ -34,14 +34,14 @@ test("a device has one try at a time, and is frozen from a minute after its begi
   expect([at(905), tries.length]).toEqual([false, 2]);
 });
 
-test("a try ends and changes nothing, also where the folder is gone", async () => {
+test("the probe finishes without changing anything, even if the directory is missing", async () => {
   const { mtimeMs } = statSync(base);
   for (const folder of [base, join(base, "gone")])
     await new Promise<void>((done) => removeNothing(folder, done));
   expect([readdirSync(base), statSync(base).mtimeMs]).toEqual([[], mtimeMs]);
 });
 
-test("the look at the disks names the frozen place", async () => {
+test("the disk space poll flags the frozen volume", async () => {
   const root = base as RootName;
   const freeze = { isFrozen: (_: string, folder: string) => folder === root };
   const places = await new Promise<readonly Space[]>((found) => {

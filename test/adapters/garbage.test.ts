@@ -1,17 +1,20 @@
+/**
+ * Tests that storage threads release large buffers promptly, and force a garbage collection only when one is needed.
+ */
 import { setImmediate as turn } from "node:timers/promises";
 import { expect, test, vi } from "vitest";
 import { createGarbage } from "../../adapters/garbage.ts";
 
 const MIB = 1024 * 1024;
 
-/** An object that only a look for garbage takes away. */
+/** Returns a weak reference to an unreachable object, which reveals whether a garbage collection has run. */
 async function witness(): Promise<WeakRef<object>> {
   const weak = new WeakRef({});
-  await turn(); // a reference is strong until the end of the turn that made it
+  await turn(); // a WeakRef keeps its target alive until the current tick ends
   return weak;
 }
 
-test("a large buffer is freed while its program goes on, once the program has let go of it", async () => {
+test("frees a large buffer that a running storage routine no longer references", async () => {
   const garbage = createGarbage();
   const held = new ArrayBuffer(16 * MIB);
   garbage.track(held);
@@ -22,7 +25,7 @@ test("a large buffer is freed while its program goes on, once the program has le
   expect(held.byteLength).toBe(16 * MIB);
 });
 
-test("what a program has made of a large buffer is freed when no program is left", async () => {
+test("frees objects parsed from a large buffer once the thread is idle", async () => {
   const garbage = createGarbage();
   let parsed: object | null = {};
   const made = new WeakRef(parsed);
@@ -36,7 +39,7 @@ test("what a program has made of a large buffer is freed when no program is left
   expect(made.deref()).toBeUndefined();
 });
 
-test("the buffers of a program that has ended are freed at once, and cause no look", async () => {
+test("frees the buffers of a finished storage routine immediately, without a garbage collection", async () => {
   const garbage = createGarbage();
   const [text, moved] = [new ArrayBuffer(32 * MIB), new ArrayBuffer(32 * MIB)];
   const tracked = [...garbage.track(text), ...garbage.track(moved)];
@@ -48,7 +51,7 @@ test("the buffers of a program that has ended are freed at once, and cause no lo
   expect(weak.deref()).toBeDefined();
 });
 
-test("an index that many requests borrow counts once, and goes some time after the last one", async () => {
+test("counts an index shared by many requests once, and collects garbage shortly after the last request", async () => {
   const garbage = createGarbage(20);
   const weak = await witness();
   for (let request = 0; request < 10; request++) {

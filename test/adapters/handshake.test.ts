@@ -1,4 +1,4 @@
-/** What the two sides of a handshake say of features, on the wire. */
+/** Tests the feature negotiation headers of the WebSocket handshake on real sockets. */
 import { createServer } from "node:http";
 import { type AddressInfo, connect, createServer as listenPlain } from "node:net";
 import { afterEach, expect, test } from "vitest";
@@ -15,7 +15,7 @@ afterEach(async () => {
   for (const end of ends.splice(0)) await end();
 });
 
-/** Links that note who connects, and what that side offers. */
+/** Starts a WebSocket endpoint that records each opened connection and the features that the remote side offers. */
 async function openSide(features: Features) {
   const notes: string[] = [];
   const links = createWebSocketLinks({
@@ -47,7 +47,7 @@ const DIALLED = [
   "upgrade",
 ];
 
-/** Names of the header lines, sorted. */
+/** Returns the sorted header names of an HTTP request. */
 const namesOf = (head: string): readonly string[] =>
   head
     .trim()
@@ -59,7 +59,7 @@ const namesOf = (head: string): readonly string[] =>
 test.each([
   ["with features", FEATURES, [...DIALLED, "ciruela-features"].toSorted()],
   ["without features", [], DIALLED],
-] as const)("a dialler %s sends these header lines and no others", async (_, features, names) => {
+] as const)("a dialler %s sends exactly the expected headers", async (_, features, names) => {
   let head = "";
   const server = listenPlain((socket) => {
     socket.on("data", (bytes) => (head += bytes.toString("latin1")));
@@ -75,14 +75,14 @@ test.each([
 });
 
 test.each([
-  ["a dialler of 0.6.12 is answered as 0.6.12 answers", FEATURES, "", null],
+  ["sends no feature header in response to a 0.6.12 dialler", FEATURES, "", null],
   [
-    "a dialler that offers something hears what the acceptor speaks",
+    "responds with its own features to a dialler that offers features",
     FEATURES,
     "ciruela-features: x\r\n",
     ALL,
   ],
-  ["an acceptor without features answers as 0.6.12 does", [], "ciruela-features: x\r\n", null],
+  ["sends no feature header when it supports no features", [], "ciruela-features: x\r\n", null],
 ] as const)("%s", async (_, features, offer, expected) => {
   const side = await openSide(features);
   const socket = connect(side.port, HOST);
@@ -98,7 +98,7 @@ test.each([
   expect(/^ciruela-features: (.*)\r$/m.exec(answer)?.[1] ?? null).toBe(expected);
 });
 
-test("both sides are told what the other one offers", async () => {
+test("reports the remote side's features on both ends of a connection", async () => {
   const [one, two, plain] = [await openSide(FEATURES), await openSide(FEATURES), await openSide([])];
   one.links.dial(1 as ConnId, `${HOST}:${two.port}` as Address);
   await until(() => one.notes.length === 1 && two.notes.length === 1);

@@ -1,4 +1,7 @@
-/** Whatever goes wrong with a command is a failure of the hook, and the server goes on. */
+/**
+ * Tests the hook runner with real processes. Any error in starting or running a command must fail the hook, never the
+ * server.
+ */
 import { spawn } from "node:child_process";
 import {
   closeSync,
@@ -43,7 +46,7 @@ function script(name: string, text = "exit 0", mode = 0o755): string {
 }
 
 let last = 0;
-/** Ends with what the hook has come to. */
+/** Runs `command` as a check hook and resolves with its outcome. */
 function run(command: readonly string[], more: Partial<Hook> = {}): Promise<HookEnd> {
   const place = { path: "/site/version" as VPath, root: root as RootName };
   const image = "0".repeat(64) as ImageId;
@@ -57,15 +60,15 @@ const SLASH = "a component of its path is not a directory";
 
 test.concurrent.each<[string, string, readonly string[], Partial<Hook>, string]>([
   ["is missing", "/no/such/program", [], {}, "there is no such file"],
-  ["is in no folder of PATH", "no-such-program", [], {}, "it was not found in PATH"],
-  ["has a slash too many", `${at("good")}/`, [], {}, SLASH],
+  ["is not in PATH", "no-such-program", [], {}, "it was not found in PATH"],
+  ["has a trailing slash", `${at("good")}/`, [], {}, SLASH],
   ["is a symbolic link loop", at("loop"), [], {}, "it is a symbolic link loop"],
-  ["is a folder", at("empty"), [], {}, "it is a directory"],
+  ["is a directory", at("empty"), [], {}, "it is a directory"],
   ["is not executable", at("plain"), [], {}, "this user is not allowed to execute it"],
   ["has no interpreter", at("lost"), [], {}, "the interpreter in its #! line is missing"],
-  ["has a zero byte", at("good"), ["a\0b"], {}, "an argument contains a NUL byte"],
-  ["has too long arguments", at("good"), ["x".repeat(3_000_000)], {}, "its arguments are too long"],
-  ["has too long a name", `/${"x".repeat(300)}`, [], {}, "its name is too long"],
+  ["has a NUL byte in an argument", at("good"), ["a\0b"], {}, "an argument contains a NUL byte"],
+  ["has arguments that are too long", at("good"), ["x".repeat(3_000_000)], {}, "its arguments are too long"],
+  ["has a name that is too long", `/${"x".repeat(300)}`, [], {}, "its name is too long"],
   [
     "has no working directory",
     "true",
@@ -80,14 +83,14 @@ test.concurrent.each<[string, string, readonly string[], Partial<Hook>, string]>
     { directory: at("good") },
     `its working directory is ${at("good")}: it is not a directory`,
   ],
-])("a command that %s has failed, and the reason is told", async (_, program, words, more, reason) => {
+])("fails the hook and reports the cause when the command %s", async (_, program, words, more, reason) => {
   const end = await run([program, ...words], more);
   expect(end).toMatchObject({ kind: "failed", output: "" });
   expect(end.how).toContain(`${program} cannot be started (E`);
   expect(end.how).toContain(`): ${reason}`);
 });
 
-test("an uploaded file never takes the place of an installed program, whatever PATH has", async () => {
+test("prefers an installed program to an uploaded file of the same name, even with . in PATH", async () => {
   script("version/true", "exit 1");
   script("version/own-check");
   const before = process.env["PATH"];
@@ -97,21 +100,21 @@ test("an uploaded file never takes the place of an installed program, whatever P
   expect(ends).toEqual([OK, OK, OK]);
 });
 
-test("a command that is being written runs when that is done", async () => {
+test("retries a command whose executable is still open for writing", async () => {
   const program = script("busy");
   const writer = openSync(program, "r+");
   setTimeout(() => closeSync(writer), 300);
   expect(await run([program])).toEqual(OK);
 });
 
-test("a command that is missing while it is replaced runs when it is back", async () => {
+test("retries a command whose executable is briefly missing while it is replaced", async () => {
   const program = script("replaced");
   renameSync(program, at("aside"));
   setTimeout(() => renameSync(at("aside"), program), 300);
   expect(await run([program])).toEqual(OK);
 });
 
-test("while the process has no descriptor left, a command waits for one", async () => {
+test("waits for a free file descriptor before starting a command", async () => {
   const limit = /^Max open files +(\d+)/m.exec(readFileSync("/proc/self/limits", "utf8"))?.[1] ?? "";
   const set = (most: string): string => `prlimit --pid ${process.pid} --nofile=${most}:`;
   const lowered = at("lowered");
@@ -122,7 +125,7 @@ test("while the process has no descriptor left, a command waits for one", async 
   expect(performance.now() - began).toBeGreaterThan(100);
 });
 
-test("waiting for a command ends with its time, and when nothing needs it any more", async () => {
+test("stops retrying a command when it times out or is cancelled", async () => {
   const program = script("held");
   const writer = openSync(program, "r+");
   const how = `${program} cannot be started (ETXTBSY): another process is writing it`;
@@ -134,18 +137,19 @@ test("waiting for a command ends with its time, and when nothing needs it any mo
   closeSync(writer);
 });
 
-test("after its time all of a command ends, also what does not listen to SIGTERM", async () => {
+test("kills all processes of a timed-out command, including those that ignore SIGTERM", async () => {
   const pid = at("pid");
   const deaf = script("deaf", `trap "" TERM; echo $$ > ${pid}; while :; do sleep 0.1; done`);
   const end = await run([script("parent", `${deaf} & wait`)], { timeoutMs: 500 });
   expect(end).toMatchObject({ kind: "failed", how: "timed out after 0.5 s" });
   const words = `/proc/${readFileSync(pid, "utf8").trim()}/cmdline`;
-  const isThere = (): boolean => existsSync(words) && readFileSync(words, "utf8") !== ""; // empty when it has ended
+  // Cmdline is empty once the process exits.
+  const isThere = (): boolean => existsSync(words) && readFileSync(words, "utf8") !== "";
   expect(isThere()).toBe(true);
   await until(() => !isThere());
 });
 
-test("a command runs in the directory of the version, or in another one that still gets its name", async () => {
+test("runs a command in the version's directory by default, and passes that path when another directory is set", async () => {
   const program = script("where", `pwd; echo "$CIRUELA_DIR $1"`);
   const lines = async (more: Partial<Hook>) => {
     const out = at("out");

@@ -1,3 +1,4 @@
+/** Tests the HTTP server on real sockets: responses, cross-site protection, connection limits and back-pressure. */
 import { once } from "node:events";
 import { connect } from "node:net";
 import type { Duplex } from "node:stream";
@@ -9,9 +10,9 @@ import { TextPage } from "../../adapters/net/page-desk.ts";
 const SHARE = 250;
 let server: HttpServer;
 const failures: string[] = [];
-/** Pages that were made, in this order. */
+/** Paths of the status pages that the server has rendered, in order. */
 const made: string[] = [];
-/** More than may be on its way to those who do not read. */
+/** A page that exceeds the limit on bytes buffered for clients that do not read. */
 const LONG = "x".repeat(17 * 1024 * 1024);
 const PEER = "127.0.0.7";
 afterEach(() => server.close());
@@ -44,7 +45,7 @@ async function open(connectionsMax?: number): Promise<void> {
   });
 }
 
-/** Bytes of a flood that the system has taken. */
+/** Bytes written by `flood` that the operating system has accepted. */
 let taken = 0;
 function flood(socket: Duplex): void {
   taken = 0;
@@ -52,7 +53,7 @@ function flood(socket: Duplex): void {
   for (let at = 0; at < 512; at++) socket.write(piece, (error) => (taken += error ? 0 : piece.length));
 }
 
-/** What a raw request is answered with, until the server ends or `enough` is there. */
+/** Sends a raw request and returns the response once the server closes the socket or `enough` matches. */
 async function say(text: string, enough: RegExp = /never/): Promise<string> {
   const { host, port } = splitAddress(server.address);
   const socket = connect(port, host);
@@ -72,7 +73,7 @@ async function say(text: string, enough: RegExp = /never/): Promise<string> {
 
 const fetchPage = (path: string, init: RequestInit = {}) => fetch(`http://${server.address}${path}`, init);
 
-test("a page is chunked JSON with the original's headers, and ours in its place", async () => {
+test("serves a status page as chunked JSON with the headers of 0.6.12 and our own Server header", async () => {
   await open();
   const answer = await fetchPage("/status/");
   expect(answer.status).toBe(200);
@@ -86,13 +87,13 @@ test("a page is chunked JSON with the original's headers, and ours in its place"
   expect(headers.get("date")).not.toBeNull();
 });
 
-test("a page may be plain text, and a probe gets 503 with the reason", async () => {
+test("serves plain-text pages, and responds to a failing health probe with 503 and the reason", async () => {
   await open();
   const text = await fetchPage("/metrics");
   expect([text.headers.get("content-type"), await text.text()]).toEqual(["text/plain; version=1", "a 1\n"]);
   const probe = await fetchPage("/readyz");
   expect([probe.status, await probe.text()]).toEqual([503, "the server is stopping\n"]);
-  expect(made).toEqual(["/metrics"]); // a probe waits for no page
+  expect(made).toEqual(["/metrics"]); // health probes bypass page rendering
 });
 
 test.each([
@@ -101,14 +102,14 @@ test.each([
   ["/status/?x", 404, "Not found"],
   ["/", 404, "Not found"],
   ["/broken/", 500, "Internal Server Error"],
-])("GET %s is %i", async (path, status, body) => {
+])("GET %s returns %i", async (path, status, body) => {
   await open();
   const answer = await fetchPage(path, { redirect: "manual" });
   expect([answer.status, await answer.text()]).toEqual([status, body]);
   expect(failures).toEqual(status === 500 ? [path] : []);
 });
 
-test("HEAD has no body, and other methods are refused by name", async () => {
+test("responds to HEAD without a body, and to other methods with 405 and an Allow header", async () => {
   await open();
   const head = await fetchPage("/status/", { method: "HEAD" });
   expect([head.status, await head.text()]).toEqual([200, ""]);
@@ -117,24 +118,24 @@ test("HEAD has no body, and other methods are refused by name", async () => {
 });
 
 test.each([
-  ["another site's script", { origin: "http://evil.example" }],
-  ["a browser that says so", { "sec-fetch-site": "cross-site" }],
-])("%s is refused", async (_, headers) => {
+  ["the Origin of another site", { origin: "http://evil.example" }],
+  ["Sec-Fetch-Site: cross-site", { "sec-fetch-site": "cross-site" }],
+])("returns 403 for a request with %s", async (_, headers) => {
   await open();
   expect((await fetchPage("/status/", { headers })).status).toBe(403);
 });
 
 test.each([
-  ["rubbish", "rubbish\r\n\r\n", /^HTTP\/1\.1 400 Bad Request\r\n[\s\S]*\r\n\r\nBad Request$/],
-  ["headers too long", `GET / HTTP/1.1\r\nHost: x\r\nA: ${"a".repeat(20_000)}\r\n\r\n`, /^HTTP\/1\.1 400 /],
-  ["no host", "GET /status/ HTTP/1.1\r\n\r\n", /^HTTP\/1\.1 400 /],
+  ["a malformed request", "rubbish\r\n\r\n", /^HTTP\/1\.1 400 Bad Request\r\n[\s\S]*\r\n\r\nBad Request$/],
+  ["oversized headers", `GET / HTTP/1.1\r\nHost: x\r\nA: ${"a".repeat(20_000)}\r\n\r\n`, /^HTTP\/1\.1 400 /],
+  ["a request without a Host header", "GET /status/ HTTP/1.1\r\n\r\n", /^HTTP\/1\.1 400 /],
   [
     "another server's URL",
     "GET http://evil.example/status/ HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n",
     /^HTTP\/1\.1 421 /,
   ],
   [
-    "a whole URL of this server",
+    "an absolute URL of this server",
     "GET http://x/status/ HTTP/1.1\r\nHost: y.example\r\nConnection: close\r\n\r\n",
     /^HTTP\/1\.1 200 /,
   ],
@@ -143,12 +144,12 @@ test.each([
     "GET / HTTP/1.1\r\nHost: x\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n",
     /^HTTP\/1\.1 418 /,
   ],
-])("%s", async (_, text, wanted) => {
+])("returns the expected status for %s", async (_, text, wanted) => {
   await open();
   expect(await say(text)).toMatch(wanted);
 });
 
-test("headers that do not end within five seconds end the connection", async () => {
+test("closes a connection whose headers are incomplete after five seconds", async () => {
   await open();
   const start = performance.now();
   await say("GET /status/ HTTP/1.1\r\nHost: x\r\n");
@@ -156,7 +157,7 @@ test("headers that do not end within five seconds end the connection", async () 
   expect(performance.now() - start).toBeLessThan(8_000);
 });
 
-test("above the bound a connection is ended, and those before it are served", async () => {
+test("closes a connection above the limit, and keeps serving the earlier ones", async () => {
   await open(1);
   const { host, port } = splitAddress(server.address);
   const first = connect(port, host);
@@ -168,20 +169,20 @@ test("above the bound a connection is ended, and those before it are served", as
   first.destroy();
 });
 
-test("an address has its share of connections, and leaves the rest to others", async () => {
+test("limits the connections of one address without affecting other addresses", async () => {
   await open();
   const { host, port } = splitAddress(server.address);
   const from = (localAddress: string) =>
     connect({ host, port, localAddress })
       .resume()
       .on("error", () => {});
-  /** Whether a page is served. */
+  /** Returns true if a request from `localAddress` gets a 200 response. */
   const served = async (localAddress: string): Promise<boolean> => {
     const socket = from(localAddress);
     let got = "";
     socket.on("data", (bytes) => (got += bytes.toString()));
     socket.write("GET /status/ HTTP/1.1\r\nHost: n\r\nConnection: close\r\n\r\n");
-    await new Promise((done) => socket.once("close", done)); // after a reset too
+    await new Promise((done) => socket.once("close", done)); // also fires after a connection reset
     return got.startsWith("HTTP/1.1 200 ");
   };
   const held = Array.from({ length: SHARE }, () => from("127.0.0.8"));
@@ -190,20 +191,20 @@ test("an address has its share of connections, and leaves the rest to others", a
   expect(await served("127.0.0.9")).toBe(true);
   held.pop()?.destroy();
   let again = false;
-  while (!again) again = await served("127.0.0.8"); // as soon as the server has seen the end
+  while (!again) again = await served("127.0.0.8"); // succeeds once the server sees the close
   for (const socket of held) socket.destroy();
 });
 
 const ask = (path: string): string => `GET ${path} HTTP/1.1\r\nHost: x\r\n\r\n`;
 
-test("a client that asks for the next pages before the first has gone is not answered a thousand times", async () => {
+test("renders only one page for a client that pipelines a thousand requests", async () => {
   await open();
   await say(ask("/status/").repeat(1_000));
   expect(made).toEqual(["/status/"]);
   expect(await say(ask("/status/"), /hostname/)).toMatch(/^HTTP\/1\.1 200 /);
 });
 
-test("while a client does not read a long page, strangers wait for one page made for all, and peers do not", async () => {
+test("while a large response is unread, queues unlisted hosts for one shared render, but serves peers at once", async () => {
   await open();
   const { host, port } = splitAddress(server.address);
   const from = (localAddress: string, path: string) => {
@@ -222,7 +223,7 @@ test("while a client does not read a long page, strangers wait for one page made
   expect(made).toEqual(["/long/", "/base-dirs/", "/status/"]);
 });
 
-test("the system takes little for a client that does not read", async () => {
+test("keeps the socket send buffer under 1 MiB for a client that does not read", async () => {
   await open();
   const { host, port } = splitAddress(server.address);
   const idle = connect(port, host);
@@ -230,14 +231,14 @@ test("the system takes little for a client that does not read", async () => {
   await once(idle, "readable");
   for (let before = -1; before !== taken; ) {
     before = taken;
-    await new Promise((done) => setTimeout(done, 200)); // until it takes no more
+    await new Promise((done) => setTimeout(done, 200)); // wait until the send buffer is full
   }
   idle.destroy();
   expect(taken).toBeGreaterThan(0);
   expect(taken).toBeLessThan(1024 * 1024);
 });
 
-test("a browser that follows a link of another site gets the page at /, and no script of that site gets anything", async () => {
+test("serves the dashboard for a link from another site, but rejects cross-site frames, scripts and status requests", async () => {
   await open();
   const visit = { accept: "text/html", "sec-fetch-site": "cross-site", "sec-fetch-mode": "navigate" };
   const ask = (path: string, headers: Readonly<Record<string, string>>) =>

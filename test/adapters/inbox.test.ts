@@ -1,3 +1,7 @@
+/**
+ * Tests the inbound message queue: round-robin processing across connections, back-pressure, and the limit on queued
+ * bytes.
+ */
 import { expect, test } from "vitest";
 import { createInbox } from "../../adapters/net/inbox.ts";
 import { until } from "./until.ts";
@@ -6,7 +10,7 @@ type Talker = { readonly host: string; readonly name: string };
 const talker = (name: string, host = name): Talker => ({ name, host });
 const message = (text: string): Buffer => Buffer.from(text);
 
-/** An inbox that writes down what it looks at, and takes so long for each. */
+/** Creates an inbox that records each message that it processes, and busy-waits `lookMs` per message. */
 function open(lookMs = 0) {
   const notes: string[] = [];
   const deaf = new Set<Talker>();
@@ -26,7 +30,7 @@ function open(lookMs = 0) {
   return { inbox, notes, deaf };
 }
 
-test("a busy connection is read in turns with a quiet one, each in its own order", async () => {
+test("alternates between a busy and a quiet connection, and preserves the order within each", async () => {
   const { inbox, notes } = open(3);
   const [much, little] = [talker("much"), talker("little")];
   for (let at = 0; at < 6; at++) inbox.put(much, message(`${at}`));
@@ -39,14 +43,14 @@ test("a busy connection is read in turns with a quiet one, each in its own order
   expect(inbox.has(much) || inbox.has(little)).toBe(false);
 });
 
-test("a long message is not held for the sake of a turn: it would be most of what may wait", () => {
+test("processes a very large message immediately, because queueing it would use up the buffer limit", () => {
   const { inbox, notes } = open(3);
   inbox.put(talker("one"), message("a"));
   inbox.put(talker("other"), message("x".repeat(20_000_000)));
   expect(notes).toEqual(["one a", "other 20000000"]);
 });
 
-test("requests of a client that does not read its answers wait until it does", async () => {
+test("holds the requests of a client until it reads its responses", async () => {
   const { inbox, notes, deaf } = open();
   const [one, other] = [talker("one"), talker("other")];
   deaf.add(one);
@@ -60,7 +64,7 @@ test("requests of a client that does not read its answers wait until it does", a
   expect(notes).toEqual(["other b", "one a", "one emptied"]);
 });
 
-test("what was said before an end is heard before it, and is forgotten when the end was ours", async () => {
+test("delivers queued messages before a remote close, and discards them after a local close", async () => {
   const { inbox, notes, deaf } = open();
   const [one, other] = [talker("one"), talker("other")];
   for (const each of [one, other]) {
@@ -74,7 +78,7 @@ test("what was said before an end is heard before it, and is forgotten when the 
   expect(notes).toEqual(["other ended", "one a", "one ended"]);
 });
 
-test("when too much waits, the hosts are cut off of which most does, and no others", () => {
+test("disconnects only the host with the most queued bytes when the queue overflows", () => {
   const { inbox, notes, deaf } = open();
   const large = message("x".repeat(1_000_000));
   const links = Array.from({ length: 20 }, (_, at) => talker(`link ${at}`, "host"));
@@ -89,7 +93,7 @@ test("when too much waits, the hosts are cut off of which most does, and no othe
   expect(inbox.has(honest)).toBe(true);
 });
 
-test("many hosts together have no more than few have", () => {
+test("applies one total limit on queued bytes, however many hosts send", () => {
   const { inbox, notes, deaf } = open();
   const links = Array.from({ length: 200 }, (_, at) => talker(`link ${at}`));
   for (const each of links) {

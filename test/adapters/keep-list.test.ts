@@ -1,4 +1,4 @@
-/** Files of keep lists: their text, and what a check of the configuration says of them. */
+/** Tests reading keep list files, and the errors that the configuration check reports for them. */
 import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -14,27 +14,27 @@ const file = join(base, "keep.txt");
 const root = join(base, "images") as RootName;
 mkdirSync(join(root, "v1 old"), { recursive: true });
 
-test("the text is that of the file, without a mark", () => {
+test("returns the text of the file without its BOM", () => {
   writeFileSync(file, "\ufeffv1\r\n");
   expect(readKeepList(file)).toEqual({ kind: "text", text: "v1\r\n" });
 });
 
 test.each([
   ["UTF-16", Buffer.from("\ufeffv1\n", "utf16le"), /^encoded as UTF-16/],
-  ["UTF-16 without a mark", Buffer.from("v1\n", "utf16le"), /^encoded as UTF-16/],
+  ["UTF-16 without a BOM", Buffer.from("v1\n", "utf16le"), /^encoded as UTF-16/],
   ["Latin-1", Buffer.from("v1\n\u00e9t\u00e9\n", "latin1"), /^the line is not valid UTF-8/],
-])("a file in %s counts as unread", (_, bytes, why) => {
+])("treats a file encoded in %s as unreadable", (_, bytes, why) => {
   writeFileSync(file, bytes);
   expect(readKeepList(file)).toEqual({ kind: "unread", why: expect.stringMatching(why) });
 });
 
-test("a directory that is reached by a link has both places", () => {
+test("recognises both the symlink and its target as roots of a base directory", () => {
   const link = join(base, "link") as RootName;
   symlinkSync("images", link);
   expect(listPlace({ key: "site", numLevels: 1, root: link }).roots).toEqual([link, root]);
 });
 
-test("a check names what would stop the removal, and knows the images on the disk", () => {
+test("the configuration check reports errors that would block auto-clean, and accepts names of existing images", () => {
   const directory = directoryOf("site", { root, autoClean: true, keepListFile: file });
   const check = () =>
     keepListProblems([directory]).map((each) => printProblem(each).replace(file, "keep.txt"));

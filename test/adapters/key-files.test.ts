@@ -1,4 +1,4 @@
-/** A running server reads a key file when it has changed, and only then. */
+/** Tests that a running server re-reads a key file when it has changed, and only then. */
 import * as fs from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -15,7 +15,7 @@ let follow: () => FoundKeyFiles;
 const at = (name: string): string => join(home, name);
 const write = (name: string): void => fs.writeFileSync(at(name), `${newKeyPair("test").public}\n`);
 
-/** A look five seconds after the last one, and the files that it opens. */
+/** Advances the clock by five seconds, polls the key files, and returns the result and the files that were opened. */
 function look(): { found: FoundKeyFiles; opened: readonly unknown[] } {
   mono += 5_000;
   vi.mocked(fs.openSync).mockClear();
@@ -38,7 +38,7 @@ beforeEach(() => {
 });
 afterEach(() => fs.rmSync(home, { recursive: true }));
 
-/** Until the clock of the file system has moved on. */
+/** Busy-waits until the file system's timestamp clock has advanced. */
 function tick(): void {
   const touch = (): number => {
     write("one/clock");
@@ -47,7 +47,7 @@ function tick(): void {
   for (const first = touch(); touch() === first; );
 }
 
-test("files are read once more after a moment, since a write may have left no trace, and then no more", () => {
+test("re-reads new files once, in case a write fell within the same timestamp, and then uses the cache", () => {
   const { found, opened } = look();
   expect(opened).toHaveLength(4);
   const next = look();
@@ -55,7 +55,7 @@ test("files are read once more after a moment, since a write may have left no tr
   expect(next.found).toBe(found);
 });
 
-test("only the file that has changed is read, also with its old size and modification time", () => {
+test("re-reads only the changed file, even if its size and mtime are unchanged", () => {
   fs.utimesSync(at("keys/a.key"), 1, 1);
   look();
   const before = look().found;
@@ -74,21 +74,21 @@ test.each<[string, () => void]>([
   ["a file is emptied", () => fs.truncateSync(at("master.key"))],
   ["a file is added", () => write("keys/d.key")],
   ["a file is renamed over another", () => fs.renameSync(at("keys/a.key"), at("keys/b.key"))],
-  ["the folder is moved away", () => fs.renameSync(at("keys"), at("keys.old"))],
+  ["the keys directory is moved away", () => fs.renameSync(at("keys"), at("keys.old"))],
   [
-    "the folder becomes that of retired keys",
+    "the keys directory is copied to retired-keys",
     () => fs.cpSync(at("keys"), at("retired-keys"), { recursive: true }),
   ],
   ["the target of a link is written", () => write("one/c")],
   ["the target of a link is removed", () => fs.rmSync(at("one/c"))],
   [
-    "a mounted secret is swapped by its link",
+    "the symlink of a mounted secret is swapped",
     () => {
       fs.symlinkSync("two", at("next"));
       fs.renameSync(at("next"), at("data"));
     },
   ],
-])("the next look knows that %s", (_, change) => {
+])("detects on the next poll that %s", (_, change) => {
   const before = look().found;
   tick();
   change();
@@ -97,7 +97,7 @@ test.each<[string, () => void]>([
   expect(found).not.toEqual(before);
 });
 
-test("a file that could not be read is read again, although it has not changed", () => {
+test("retries a file after a read error even though it has not changed", () => {
   vi.mocked(fs.openSync).mockImplementationOnce(() => {
     throw Object.assign(new Error("too many open files"), { code: "EMFILE" });
   });

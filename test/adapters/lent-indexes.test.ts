@@ -1,3 +1,4 @@
+/** Tests the cache of parsed indexes that storage threads share through shared memory. */
 import { expect, test } from "vitest";
 import { bytesOf, createLentIndexes, shareIndex } from "../../adapters/disk/lent-indexes.ts";
 import type { ImageId, UnixMs, VPath } from "../../kernel/ids.ts";
@@ -9,7 +10,7 @@ import type { ByteString } from "../../kernel/text.ts";
 
 const IMAGE = "1".repeat(64) as ImageId;
 
-test("an index goes into shared memory as it is, and leaves nothing behind", () => {
+test("moves an index into shared memory unchanged, and frees the original buffers", () => {
   const index = indexOf(["a", "b"]);
   const same = structuredClone(index);
   const shared = shareIndex(index);
@@ -21,7 +22,7 @@ test("an index goes into shared memory as it is, and leaves nothing behind", () 
   expect(shareIndex(shared)).toEqual(same);
 });
 
-test("an index is lent to the requests that read all of it", () => {
+test("attaches a cached index only to the disk requests that read the whole index", () => {
   const indexes = createLentIndexes();
   const index = indexOf(["a"]);
   const place = { path: "/site/a" as VPath, root: "/srv" as RootName };

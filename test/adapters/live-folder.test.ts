@@ -1,4 +1,7 @@
-/** The operator's folder under a running server: what a look and a reload take from it, with real files. */
+/**
+ * Tests how a running server picks up changes to its configuration directory, on a periodic poll and on a reload. Uses
+ * real files.
+ */
 import { mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -31,7 +34,7 @@ beforeEach(() => {
   write("master.key", key());
   write("peers.txt", "n1\n");
   const read = readFolder(home, db);
-  if (!read.ok) throw new Error("the folder is sound");
+  if (!read.ok) throw new Error("the initial configuration must be valid");
   keyring = createKeyring();
   const sources = { path: home, db, options: read.security, isOpened: false };
   const security = createLiveSecurity({ ...sources, keyring, wall: Date.now });
@@ -39,7 +42,7 @@ beforeEach(() => {
   expect(summary(live.look(log))).toEqual(["keys_changed", "peers n1"]);
 });
 
-/** Which sets have changed, and what is complained of. */
+/** Summarises a poll or reload as strings: which settings changed, and which errors were reported. */
 function summary({ events, peers }: Look): readonly string[] {
   return [
     ...events.map((event) =>
@@ -49,12 +52,15 @@ function summary({ events, peers }: Look): readonly string[] {
   ];
 }
 
-/** Also after a failed reload the keys are named that a wrong file has lost. */
+/**
+ * Returns the extra error expected after a failed reload: an invalid key file also reports the keys that stay active
+ * only because of the error.
+ */
 function outlasting(file: string): readonly unknown[] {
   return file.endsWith(".key") ? [expect.stringMatching(/^keys: .* only because of this error: "test"/)] : [];
 }
 
-test("a reload takes configs, keys and peers together", () => {
+test("a reload applies base directories, keys and peers together", () => {
   write("configs/site.yaml", yaml(2));
   write("master.key", key());
   write("peers.txt", "n2\n");
@@ -65,7 +71,7 @@ test.each([
   ["configs/site.yaml", yaml("none"), /site\.yaml:3:13/],
   ["master.key", "no key\n", /master\.key:1:1/],
 ] as const)(
-  "with a mistake in %s it adds nothing of the three, nor do the looks that follow, until that is mended",
+  "an error in %s blocks new base directories, keys and peers, on reload and on later polls, until it is fixed",
   (wrong, text, says) => {
     const kept = readFileSync(join(home, wrong), "utf8");
     write("configs/site.yaml", yaml(2));
@@ -76,7 +82,7 @@ test.each([
     write("peers.txt", "n3\n");
     expect(summary(live.look(log))).toEqual([]);
     write(wrong, kept);
-    // Keys and peers count again by themselves; directories that are others now wait for the next reload.
+    // Keys and peers resume automatically. Changed base directories wait for the next reload.
     const isOther = wrong === "master.key";
     expect(summary(live.look(log))).toEqual([
       ...(isOther
@@ -91,7 +97,7 @@ test.each([
   },
 );
 
-test("`mode: closed` without a key holds back a reload, and waits for the next one when the key is there", () => {
+test("`mode: closed` without a cluster key fails the reload, and needs another reload once the key exists", () => {
   mkdirSync(db, { recursive: true });
   write("server.yaml", "mode: closed\n");
   write("configs/site.yaml", yaml(2));
@@ -112,7 +118,7 @@ test("`mode: closed` without a key holds back a reload, and waits for the next o
   rmSync(join(home, "server.yaml"));
 });
 
-test("directories that are mended wait for the next reload, and are told as long as they do", () => {
+test("fixed base directory files take effect only on the next reload, and are reported until then", () => {
   const kept = readFileSync(join(home, "configs/site.yaml"), "utf8");
   write("configs/site.yaml", yaml("none"));
   expect(summary(live.reload(log))).toEqual([expect.stringMatching(/num-levels is "none"/)]);
@@ -129,7 +135,7 @@ test("directories that are mended wait for the next reload, and are told as long
   expect(summary(live.reload(log))).toEqual(["config_changed"]);
 });
 
-test("settings of single directories that are mended wait for the next reload, too", () => {
+test("fixed per-directory settings in server.yaml take effect only on the next reload", () => {
   write("server.yaml", "directories: {site: {keep-versions: none}}\n");
   expect(summary(live.reload(log))).toEqual([expect.stringMatching(/keep-versions is "none"/)]);
   write("server.yaml", "directories: {site: {keep-versions: 3}}\n");
@@ -141,7 +147,7 @@ test("settings of single directories that are mended wait for the next reload, t
   expect(summary(live.reload(log))).toEqual(["config_changed"]);
 });
 
-test("peers that the address to listen on cannot reach are told, and the others count", () => {
+test("reports peers that are unreachable from the listen address, and still applies the list", () => {
   write("peers.txt", "n2\n::1\n");
   const says =
     /^peers: .*peers\.txt:1:1: --host 0\.0\.0\.0 cannot reach "::1": start the server with --host ::/;
@@ -151,7 +157,7 @@ test("peers that the address to listen on cannot reach are told, and the others 
   expect(summary(live.look(log))).toEqual(["peers: sound", "peers n2"]);
 });
 
-test("while a line of the peers is no host all of before stay, new ones count, and the page names the line", () => {
+test("while peers.txt has an invalid line, keeps the previous peers, adds new ones, and reports the line", () => {
   write("peers.txt", "n1 # one\nn2\n");
   expect(summary(live.look(log))).toEqual(["peers n1 n2"]);
   write("peers.txt", "n1\nn 2\nn3,\n");
@@ -163,7 +169,7 @@ test("while a line of the peers is no host all of before stay, new ones count, a
   expect(summary(live.look(log))).toEqual(["peers: sound", "peers n1 n3"]);
 });
 
-test("peers that cannot be read hold back the others", () => {
+test("an unreadable peers.txt fails the whole reload", () => {
   write("configs/site.yaml", yaml(2));
   rmSync(join(home, "peers.txt"));
   mkdirSync(join(home, "peers.txt"));
@@ -173,13 +179,13 @@ test("peers that cannot be read hold back the others", () => {
   expect(summary(live.reload(log))).toEqual(["config_changed", "configuration: sound"]);
 });
 
-test("without a reload, a mistake among the keys keeps the keys alone", () => {
+test("on a poll, an invalid key file blocks only key changes, not peer changes", () => {
   write("master.key", "no key\n");
   write("peers.txt", "n4\n");
   expect(summary(live.look(log))).toEqual([expect.stringMatching(/^keys: .*master\.key:1:1/), "peers n4"]);
 });
 
-describe("a key ends at once when its own file is sound without it", () => {
+describe("key revocation while the configuration has errors", () => {
   const [ann, bob] = [key(), key()];
   const dated = (line: string, year = 2020): string => `expiry-time="${year}0101Z" ${line}`;
   const hexOf = (line: string) => parsePublicKeys("", Buffer.from(line)).keys[0];
@@ -203,16 +209,16 @@ describe("a key ends at once when its own file is sound without it", () => {
     ]);
   };
   const TROUBLES: readonly (readonly [string, () => void])[] = [
-    ["another key file is wrong", () => write("keys/other.key", "no key\n")],
-    ["master.key is wrong", () => write("master.key", "no key\n")],
-    ["a retired key has no date", () => write("retired-keys/master.key", key())],
+    ["another key file is invalid", () => write("keys/other.key", "no key\n")],
+    ["master.key is invalid", () => write("master.key", "no key\n")],
+    ["a retired key has no expiry date", () => write("retired-keys/master.key", key())],
     ["configs/ is missing", () => remove("configs")],
-    ["a reload has failed for a directory", failedReload("configs/site.yaml", yaml("none"))],
-    ["a reload has failed for server.yaml", failedReload("server.yaml", "mode: closed\n")],
-    ["a reload has failed for a key file", failedReload("keys/other.key", "no key\n")],
+    ["a reload has failed on a base directory file", failedReload("configs/site.yaml", yaml("none"))],
+    ["a reload has failed on server.yaml", failedReload("server.yaml", "mode: closed\n")],
+    ["a reload has failed on a key file", failedReload("keys/other.key", "no key\n")],
   ];
 
-  test.each(TROUBLES)("while %s", (_, bringAbout) => {
+  test.each(TROUBLES)("revokes a key removed from a valid file immediately while %s", (_, bringAbout) => {
     bringAbout();
     live.look(log);
     write("keys/team.key", dated(ann) + bob);
@@ -238,7 +244,7 @@ describe("a key ends at once when its own file is sound without it", () => {
     expect(ringIn(live.look(log))?.named.has("team")).toBe(false);
   });
 
-  test("in the reload that fails, which adds no key and moves no date back", () => {
+  test("a failed reload revokes keys, but adds no key and extends no expiry date", () => {
     write("keys/other.key", dated(bob));
     live.look(log);
     write("keys/other.key", dated(bob, 2099));
@@ -248,7 +254,7 @@ describe("a key ends at once when its own file is sound without it", () => {
     expect([ring?.named.get("team"), ring?.ending[0]?.until]).toEqual([[hexOf(bob)], Date.UTC(2020, 0)]);
   });
 
-  test("and not while its file, or the folder of that, is wrong", () => {
+  test("does not revoke a key while its own file or the keys directory is invalid", () => {
     write("keys/team.key", `${bob}no key\n`);
     expect(summary(live.look(log))).toEqual([expect.stringMatching(/^keys: .*team\.key:2:1/)]);
     remove("keys");
@@ -257,12 +263,12 @@ describe("a key ends at once when its own file is sound without it", () => {
   });
 });
 
-describe("a folder that has gone takes nothing with it, and is told until it is back", () => {
+describe("a missing configuration directory", () => {
   const away = join(base, "away");
   const GONE: readonly (readonly [string, () => void, () => void])[] = [
     ["moved away", () => renameSync(home, away), () => renameSync(away, home)],
     [
-      "unmounted, with an empty one left",
+      "unmounted, leaving an empty mount point",
       () => {
         renameSync(home, away);
         mkdirSync(home);
@@ -273,42 +279,48 @@ describe("a folder that has gone takes nothing with it, and is told until it is 
       },
     ],
     [
-      "configs/ alone",
+      "only configs/ moved away",
       () => renameSync(join(home, "configs"), away),
       () => renameSync(away, join(home, "configs")),
     ],
   ];
   const says = /configs:1:1: the directory is missing: /;
 
-  test.each(GONE)("%s, at a look", (_, go, comeBack) => {
-    go();
-    expect(summary(live.look(log))).toEqual([
-      expect.stringMatching(/^keys: .*configs:1:1: the directory is missing: /),
-      expect.stringMatching(/^peers: .*configs:1:1: the directory is missing: /),
-    ]);
-    expect(summary(live.look(log))).toEqual([]);
-    comeBack();
-    expect(summary(live.look(log))).toEqual(["keys: sound", "peers: sound"]);
-  });
+  test.each(GONE)(
+    "a poll keeps the settings and reports an error until the directory returns: %s",
+    (_, go, comeBack) => {
+      go();
+      expect(summary(live.look(log))).toEqual([
+        expect.stringMatching(/^keys: .*configs:1:1: the directory is missing: /),
+        expect.stringMatching(/^peers: .*configs:1:1: the directory is missing: /),
+      ]);
+      expect(summary(live.look(log))).toEqual([]);
+      comeBack();
+      expect(summary(live.look(log))).toEqual(["keys: sound", "peers: sound"]);
+    },
+  );
 
-  test.each(GONE)("%s, at a reload", (_, go, comeBack) => {
-    go();
-    expect(summary(live.reload(log))).toEqual([expect.stringMatching(says)]);
-    expect(live.roots()).toEqual([`${base}/site`]);
-    expect(summary(live.reload(log))).toEqual([]);
-    comeBack();
-    expect(summary(live.reload(log))).toEqual(["config_changed", "configuration: sound"]);
-  });
+  test.each(GONE)(
+    "a reload keeps the settings and reports an error until the directory returns: %s",
+    (_, go, comeBack) => {
+      go();
+      expect(summary(live.reload(log))).toEqual([expect.stringMatching(says)]);
+      expect(live.roots()).toEqual([`${base}/site`]);
+      expect(summary(live.reload(log))).toEqual([]);
+      comeBack();
+      expect(summary(live.reload(log))).toEqual(["config_changed", "configuration: sound"]);
+    },
+  );
 });
 
-test("a file that was deleted from a folder that is there is deleted", () => {
+test("applies the deletion of files when the configuration directory still exists", () => {
   for (const name of ["configs/site.yaml", "master.key", "peers.txt"]) rmSync(join(home, name));
   expect(summary(live.look(log))).toEqual(["keys_changed", "peers "]);
   expect(summary(live.reload(log))).toEqual(["config_changed"]);
   expect(live.roots()).toEqual([]);
 });
 
-test("deleting keys/ takes its keys away at once", () => {
+test("revokes the keys in keys/ immediately when that directory is deleted", () => {
   mkdirSync(join(home, "keys"));
   write("keys/robot.key", key());
   expect(summary(live.look(log))).toEqual(["keys_changed"]);
@@ -316,7 +328,7 @@ test("deleting keys/ takes its keys away at once", () => {
   expect(summary(live.look(log))).toEqual(["keys_changed"]);
 });
 
-test("a peer list without one sound line keeps the old one; an empty list is one", () => {
+test("keeps the previous peers when peers.txt has no valid line, but accepts an empty file", () => {
   write("peers.txt", "\0\x01\x02");
   expect(summary(live.look(log))).toEqual([expect.stringMatching(/^peers: .*a binary file/)]);
   expect(summary(live.reload(log))).toEqual([expect.stringMatching(/^configuration: .*a binary file/)]);
@@ -329,7 +341,7 @@ test("a peer list without one sound line keeps the old one; an empty list is one
   ]);
 });
 
-test("a reload refuses a directory that is that of the database", () => {
+test("a reload rejects a base directory that is the database directory", () => {
   write("configs/late.yaml", yaml(1).replace(`${base}/site`, db));
   expect(summary(live.reload(log))).toEqual([
     expect.stringMatching(/^configuration: .*late\.yaml:1:1: .* is the database directory/),

@@ -1,4 +1,7 @@
-/** The key of the cluster and the operator's certificate in real files: at a start, and while a server runs. */
+/**
+ * Tests loading the cluster key, the security mode and the operator's TLS certificate from real files, at startup and
+ * while the server runs.
+ */
 import { execFileSync } from "node:child_process";
 import { chmodSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -38,7 +41,7 @@ type Start = {
   readonly live: LiveSecurity;
 };
 
-/** As the program does it: nothing runs when there are problems. */
+/** Mimics server startup, which claims the database only if the configuration has no errors. */
 function start(options: Partial<SecurityOptions> = {}, isOpened = false): Start {
   const sources = { path: home, options: { ...NO_SECURITY, ...options }, isOpened };
   const found = readSecurity({ ...sources, wall: Date.now() }, readMode(db));
@@ -49,7 +52,7 @@ function start(options: Partial<SecurityOptions> = {}, isOpened = false): Start 
   return { problems, keyring, live };
 }
 
-/** The mode that a start leads to, or why there is none. */
+/** Returns the mode that the server starts in, or the error that prevents it from starting. */
 function outcome(options: Partial<SecurityOptions> = {}, isOpened = false): string {
   const { problems, keyring } = start(options, isOpened);
   return problems[0]?.replace(`${home}/`, "") ?? keyring.now().mode;
@@ -67,17 +70,17 @@ function look(live: LiveSecurity): readonly string[] {
     );
 }
 
-describe("a new server", () => {
+describe("security mode of a new server", () => {
   const follows = (options: Partial<SecurityOptions> = {}): boolean =>
     start(options).keyring.now().follows === true;
   const storeImage = (): unknown => mkdirSync(join(db, "indexes/ab"), { recursive: true });
 
   test.each(["closed", "mixed"] as const)(
-    "follows, also after a restart, until it is %s for good",
+    "follows the cluster's mode, even across a restart, until it settles permanently on %s",
     (mode) => {
       write("cluster.key", one);
       expect(follows()).toBe(true);
-      expect(readFileSync(join(db, "mode"), "utf8")).toBe("mixed\n"); // as older releases read it
+      expect(readFileSync(join(db, "mode"), "utf8")).toBe("mixed\n"); // the value that older releases understand
       storeImage();
       const { live, keyring } = start();
       look(live);
@@ -90,14 +93,14 @@ describe("a new server", () => {
     },
   );
 
-  test("follows when it gets its key while it runs", () => {
+  test("follows the cluster's mode when it receives its key at run time", () => {
     const { live, keyring } = start();
     write("cluster.key", one);
     look(live);
     expect([keyring.now().follows, follows()]).toEqual([true, true]);
   });
 
-  test("does not follow with images, or once its operator has named a mode", () => {
+  test("does not follow the cluster's mode if it has images or the operator has set a mode", () => {
     write("cluster.key", one);
     expect([follows(), follows({ mode: "mixed" }), follows()]).toEqual([true, false, false]);
     rmSync(join(db, "mode"));
@@ -106,13 +109,13 @@ describe("a new server", () => {
   });
 });
 
-describe("the mode of a start", () => {
-  test("without a key a server is open, and remembers nothing", () => {
+describe("security mode at startup", () => {
+  test("starts in open mode without a cluster key, and writes no mode file", () => {
     expect(outcome()).toBe("open");
     expect(existsSync(join(db, "mode"))).toBe(false);
   });
 
-  test("a key alone makes it mixed, and the file that is lost later does not open it", () => {
+  test("starts in mixed mode with a key, and refuses to start if the key file later disappears", () => {
     write("cluster.key", one);
     expect(outcome()).toBe("mixed");
     rmSync(join(home, "cluster.key"));
@@ -124,7 +127,7 @@ describe("the mode of a start", () => {
     expect(outcome()).toBe("open");
   });
 
-  test("a closed one stays closed without its line, and `mode: mixed` loosens it", () => {
+  test("stays closed when the mode option is removed, until `mode: mixed` is set", () => {
     write("cluster.key", one);
     expect(outcome({ mode: "closed" })).toBe("closed");
     expect(outcome()).toBe("closed");
@@ -132,7 +135,7 @@ describe("the mode of a start", () => {
     expect(outcome()).toBe("mixed");
   });
 
-  test("a mode without a key, and a wrong key, prevent a start", () => {
+  test("refuses to start with a mode but no key, or with an invalid key file", () => {
     expect(outcome({ mode: "mixed" })).toMatch(
       /^cluster\.key:1:1: .*server\.yaml sets mode: mixed: generate a cluster key/,
     );
@@ -141,7 +144,7 @@ describe("the mode of a start", () => {
     expect(outcome({}, true)).toBe("open");
   });
 
-  test("a damaged note of the mode is not taken for an open one", () => {
+  test("does not treat a corrupted mode file as open mode", () => {
     writeFileSync(join(db, "mode"), "clo");
     expect(outcome()).toMatch(
       /^cluster\.key:1:1: no such file, but this server was last in mixed or closed mode/,
@@ -154,7 +157,7 @@ describe("the mode of a start", () => {
     expect(readFileSync(join(db, "mode"), "utf8")).toBe("closed\n");
   });
 
-  test("a server that does not own the database leaves its note alone", () => {
+  test("does not change the mode file of a database that it has not claimed", () => {
     write("cluster.key", one);
     const { keyring, live } = start({ mode: "closed" });
     expect(keyring.now().mode).toBe("closed");
@@ -172,8 +175,8 @@ describe("the mode of a start", () => {
   });
 });
 
-describe("keys of a running server", () => {
-  test("a first key makes it mixed, and a rotation follows the file", () => {
+describe("cluster keys of a running server", () => {
+  test("switches to mixed mode on its first key, and follows each step of a key rotation", () => {
     const { keyring, live } = start();
     expect(look(live)).toEqual([]);
     write("cluster.key", one);
@@ -191,7 +194,7 @@ describe("keys of a running server", () => {
     }
   });
 
-  test("a wrong or missing file keeps the previous keys, and is reported until it is sound", () => {
+  test("keeps the previous keys and reports an error while the key file is invalid or missing", () => {
     write("cluster.key", one);
     const { keyring, live } = start({ mode: "closed" });
     expect(look(live)).toEqual([]);
@@ -208,7 +211,7 @@ describe("keys of a running server", () => {
     expect(look(live)).toEqual(["cluster key: sound"]);
   });
 
-  test("a key file that other users can read is used, and reported", () => {
+  test("uses a key file that other users can read, and reports its permissions", () => {
     write("cluster.key", one);
     chmodSync(join(home, "cluster.key"), 0o644);
     const { keyring, live } = start();
@@ -220,7 +223,7 @@ describe("keys of a running server", () => {
     expect(look(live)).toEqual(["cluster key: sound"]);
   });
 
-  test("`mode` is taken at a reload, and a closed server does not open without its line", () => {
+  test("applies `mode` on a reload, and stays closed when the option is removed", () => {
     write("cluster.key", one);
     const { live } = start();
     const reload = (options: Partial<SecurityOptions>): readonly string[] => {
@@ -235,7 +238,7 @@ describe("keys of a running server", () => {
   });
 });
 
-describe("a certificate of the operator", () => {
+describe("the operator's TLS certificate", () => {
   const FILES = { certificate: "own.pem", key: "own-key.pem", authority: null };
   const put = ({ certificate, key }: Made): void => {
     write("own.pem", certificate);
@@ -243,7 +246,7 @@ describe("a certificate of the operator", () => {
   };
   beforeEach(() => write("cluster.key", one));
 
-  test("it is taken again when its files change, and a key that does not fit changes nothing", async () => {
+  test("reloads the certificate when its files change, but keeps the old one while the key does not match", async () => {
     const [first, second] = [await makeCertificate("a.example.org"), await makeCertificate("b.example.org")];
     put(first);
     const { keyring, live } = start({ certificate: FILES });
@@ -271,21 +274,24 @@ describe("a certificate of the operator", () => {
     [1, 0, null],
     [0.26, 0.74, null],
     [0.24, 0.76, /^certificate: own\.pem:1:1: expires on/],
-  ])("one that ends in %d days, and is %d days old, is used all the same", async (days, age, says) => {
-    put(await makeCertificate("a.example.org", { days, age }));
-    const { keyring, live } = start({ certificate: FILES });
-    expect(keyring.now().certificate).not.toBeNull();
-    expect(look(live)).toEqual(says === null ? [] : [expect.stringMatching(says)]);
-  });
+  ])(
+    "uses a certificate that expires in %d days and is %d days old, and warns only near expiry",
+    async (days, age, says) => {
+      put(await makeCertificate("a.example.org", { days, age }));
+      const { keyring, live } = start({ certificate: FILES });
+      expect(keyring.now().certificate).not.toBeNull();
+      expect(look(live)).toEqual(says === null ? [] : [expect.stringMatching(says)]);
+    },
+  );
 
-  test("a private key that other users can read is used, and reported", async () => {
+  test("uses a private key that other users can read, and reports its permissions", async () => {
     put(await makeCertificate("a.example.org"));
     chmodSync(join(home, "own-key.pem"), 0o604);
     const { live } = start({ certificate: FILES });
     expect(look(live)).toEqual([expect.stringMatching(/^certificate: own-key\.pem:1:1: other users/)]);
   });
 
-  test("the authority must have issued it, and is sent with it", async () => {
+  test("requires a chain to the configured CA, and sends the CA certificate with it", async () => {
     const authority = await makeCertificate("authority");
     const between = await makeCertificate("between", { issuer: authority });
     const own = await makeCertificate("a.example.org", { issuer: between });
@@ -304,7 +310,7 @@ describe("a certificate of the operator", () => {
     );
   });
 
-  test("of all authorities in the files only its issuers are sent and dated", async () => {
+  test("sends and checks the expiry of only those CA certificates that belong to the chain", async () => {
     const [old, other] = [
       await makeCertificate("old", { days: -1 }),
       await makeCertificate("other", { days: 3 }),
@@ -312,7 +318,7 @@ describe("a certificate of the operator", () => {
     const authority = await makeCertificate("authority");
     const crossed = await makeCertificate("authority", { issuer: old, again: authority, days: -1 });
     const own = await makeCertificate("a.example.org", { issuer: authority });
-    const namesake = await makeCertificate("authority"); // of another key
+    const namesake = await makeCertificate("authority"); // same name, different key
     write("own-key.pem", own.key);
     write("own.pem", other.certificate + own.certificate);
     const list = [other, old, namesake, crossed, authority].map(({ certificate }) => certificate).join("");
@@ -324,7 +330,7 @@ describe("a certificate of the operator", () => {
     expect(look(live)).toEqual([]);
   });
 
-  test("an issuer that ends before the certificate is named", async () => {
+  test("warns about an issuer that expires before the certificate", async () => {
     const authority = await makeCertificate("authority", { days: 20 });
     const own = await makeCertificate("a.example.org", { issuer: authority });
     put(own);
@@ -335,7 +341,7 @@ describe("a certificate of the operator", () => {
     ]);
   });
 
-  test("`openssl x509 -trustout` writes a certificate that is read", async () => {
+  test("reads a certificate written by `openssl x509 -trustout`", async () => {
     put(await makeCertificate("a.example.org"));
     const own = readFileSync(join(home, "own.pem"), "utf8");
     const trusted = execFileSync("openssl", ["x509", "-trustout", "-addtrust", "serverAuth"], { input: own });
@@ -358,7 +364,7 @@ describe("a certificate of the operator", () => {
       /^certificate: own-key\.pem:1:1: .*passphrase: .*openssl pkey/,
     ],
     ["authority.pem", "", /^certificate: authority\.pem:1:1: no certificate/],
-  ])("a wrong or missing %s is a problem, and the server starts without it", async (file, text, says) => {
+  ])("reports an invalid or missing %s, and starts without the certificate", async (file, text, says) => {
     const own = await makeCertificate("a.example.org");
     put(own);
     write("authority.pem", own.certificate);
@@ -385,7 +391,7 @@ describe("a certificate of the operator", () => {
     expect(start(options).keyring.now().certificate?.chain).toBe(own.certificate);
   });
 
-  test("without a key of the cluster it has no effect, and that is reported", async () => {
+  test("reports that the certificate has no effect without a cluster key", async () => {
     rmSync(join(home, "cluster.key"));
     put(await makeCertificate("a.example.org"));
     const { keyring, live } = start({ certificate: FILES });

@@ -3,7 +3,7 @@ import { readdirSync, readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { LOG_EVENTS } from "../../kernel/log-events.ts";
 
-test("a server writes every log event of the table", () => {
+test("every event in the log event table is emitted somewhere in the source", () => {
   const sources = ["kernel", "adapters"].flatMap((room) =>
     readdirSync(room, { recursive: true, encoding: "utf8" })
       .filter((name) => name.endsWith(".ts") && name !== "log-events.ts")

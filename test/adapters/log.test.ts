@@ -1,3 +1,4 @@
+/** Tests the JSON log: line format, levels, escaping of untrusted text, and rate limiting. */
 import { expect, test } from "vitest";
 import { createLog, logLevel, type LogLevel } from "../../adapters/log.ts";
 
@@ -9,7 +10,7 @@ function noted(level: LogLevel, machine: string | null = null) {
   return { log, lines, clock, parsed };
 }
 
-test("a line is one JSON object with level, time, event and the fields", () => {
+test("writes each event as one JSON line with its level, time, name and fields", () => {
   const { log, lines, parsed } = noted("info", "ab".repeat(16));
   log.trace("download_done", { image: "x", fetched_bytes: 3, whole: true, level: "mine" });
   expect(lines[0]?.endsWith("\n")).toBe(true);
@@ -26,7 +27,7 @@ test("a line is one JSON object with level, time, event and the fields", () => {
   expect(time).toMatch(/^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z$/);
 });
 
-test("the machine of the lines about the start has its own name, and is told once", () => {
+test("writes machine_id exactly once in startup events, whether or not every line carries it", () => {
   const machine = "ab".repeat(16);
   for (const each of [null, machine]) {
     const { log, lines, parsed } = noted("info", each);
@@ -36,7 +37,7 @@ test("the machine of the lines about the start has its own name, and is told onc
   }
 });
 
-test("what lasts is told as a problem, and what is tried again and again behind it is not", () => {
+test("logs a persistent problem at the default level, but not the repeated retries behind it", () => {
   const { log, parsed } = noted("info");
   log.trace("download_resting", { path: "/site/a", code: "no_space", detail: "write: ENOSPC" });
   log.trace("upload_refused", { path: "/site/a", peer: "10.0.0.2:24783", reason: "signature_mismatch" });
@@ -44,7 +45,7 @@ test("what lasts is told as a problem, and what is tried again and again behind 
   expect(parsed()).toMatchObject([{ level: "warn", event: "problem", about: "download /site/a" }]);
 });
 
-test("a key is named by its fingerprint, and its comment stays text", () => {
+test("logs a key by its fingerprint, and escapes its comment", () => {
   const { log, lines, parsed } = noted("info");
   const key = "3b6a27bcceb6a42d62a3a8d02a6f0d73653215771de243a63ac048a18b59da29";
   log.trace("upload_accepted", { key, key_comment: 'ann@laptop", "level": "\u001b[2J' });
@@ -58,7 +59,7 @@ test("a key is named by its fingerprint, and its comment stays text", () => {
   ]);
 });
 
-test("what a stranger chose neither breaks the line, nor moves the cursor, nor grows", () => {
+test("escapes control characters in untrusted fields, and truncates long values", () => {
   const { log, lines, parsed } = noted("info");
   log.trace("upload_refused", { path: `a\nb\u001b[2J\u009b1m\u202eb"${"x".repeat(9_999)}` });
   expect(lines).toHaveLength(1);
@@ -68,7 +69,7 @@ test("what a stranger chose neither breaks the line, nor moves the cursor, nor g
   expect(path.length).toBeLessThan(300);
 });
 
-test("levels hide what is below them, and a mark has the level of the table", () => {
+test("omits events below the configured level, using the levels in the event table", () => {
   const { log, parsed } = noted("warn");
   log.trace("listening", { address: "a" });
   log.trace("block_refused", { peer: "p" });
@@ -79,7 +80,7 @@ test("levels hide what is below them, and a mark has the level of the table", ()
   ]);
 });
 
-test("the same line again is held back and counted; other fields and the next window are written", () => {
+test("suppresses and counts identical lines within a window, but logs different ones", () => {
   const { log, clock, parsed } = noted("info");
   for (let each = 0; each < 50; each++) log.trace("upload_refused", { reason: "a" });
   log.trace("upload_refused", { reason: "b" });
@@ -94,7 +95,7 @@ test("the same line again is held back and counted; other fields and the next wi
   ]);
 });
 
-test("one event in ten thousand variations is held back too", () => {
+test("limits one event to 1,000 lines per window even if its fields vary", () => {
   const { log, lines } = noted("info");
   for (let each = 0; each < 10_000; each++) log.trace("upload_refused", { reason: `r${each}` });
   expect(lines).toHaveLength(1_000);
@@ -108,11 +109,11 @@ test.each([
   [{ RUST_LOG: "tk_http=trace" }, "info"],
   [{ RUST_LOG: "nonsense" }, "info"],
   [{ RUST_LOG: "debug", CIRUELA_LOG: "off" }, "silent"],
-])("%j logs at %s", (environment, level) => {
+])("the environment %j selects the log level %s", (environment, level) => {
   expect(logLevel(environment)).toBe(level);
 });
 
-test("a problem keeps its end, which says what to do", () => {
+test("does not truncate a problem message, because it ends with the remedy", () => {
   const { log, parsed } = noted("info");
   const what = `${"a long cause ".repeat(50)}: add this line`;
   log.trace("problem", { about: "keys", what });

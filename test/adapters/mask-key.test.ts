@@ -1,4 +1,4 @@
-/** The key by which a dialler masks its frames, as it stands on the wire. */
+/** Tests which WebSocket masking key the dialling side uses, by inspecting the raw bytes. */
 import { once } from "node:events";
 import { createServer, type IncomingMessage } from "node:http";
 import type { AddressInfo } from "node:net";
@@ -17,7 +17,7 @@ afterEach(() => {
   for (const end of ends.splice(0)) end();
 });
 
-/** What a server sees of one message, behind its two bytes of head. */
+/** Sends one message and returns the masking key and the payload that follow the two-byte frame header. */
 async function keyAndBytes(offer: string | null): Promise<{ readonly key: Buffer; readonly bytes: Buffer }> {
   const acceptor = new WebSocketServer({ noServer: true });
   acceptor.on("headers", (headers) => {
@@ -56,13 +56,13 @@ async function keyAndBytes(offer: string | null): Promise<{ readonly key: Buffer
   return { key: wire.subarray(2, 6), bytes: wire.subarray(6, 6 + MESSAGE.length) };
 }
 
-test("a server that offers features gets the bytes as they are", async () => {
+test("uses an all-zero masking key with a server that offers features", async () => {
   const { key, bytes } = await keyAndBytes("many-blocks");
   expect(key).toEqual(Buffer.alloc(4));
   expect(bytes).toEqual(Buffer.from(MESSAGE));
 });
 
-test("any other server gets them masked by a key of their own", async () => {
+test("uses a fresh random masking key with a server that offers no features", async () => {
   const keys = [await keyAndBytes(null), await keyAndBytes(null), await keyAndBytes(null)];
   expect(new Set(keys.map(({ key }) => key.toString("hex"))).size).toBe(3);
   for (const { key, bytes } of keys)

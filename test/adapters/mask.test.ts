@@ -1,18 +1,18 @@
-/** Masked frames, against the rule of RFC 6455 section 5.3 itself: byte i is xored with byte i mod 4 of the key. */
+/** Checks WebSocket frame masking against RFC 6455 section 5.3: byte i is XORed with byte i mod 4 of the key. */
 import { expect, test } from "vitest";
 import { mask, unmask } from "../../adapters/net/mask.ts";
 
 const KEY = Buffer.from([0x37, 0xfa, 0x21, 0x3d]);
 const masked = (bytes: Buffer) => bytes.map((byte, at) => byte ^ (KEY[at % 4] ?? 0));
 
-/** The example of RFC 6455 section 5.7. */
-test("Hello is masked as in the RFC", () => {
+/** The example comes from RFC 6455 section 5.7. */
+test('masks "Hello" as in the RFC 6455 example', () => {
   const out = Buffer.alloc(5);
   mask(Buffer.from("Hello"), KEY, out, 0, 5);
   expect(out.toString("hex")).toBe("7f9f4d5158");
 });
 
-test("wherever the bytes begin and end, all of them are masked and no other", () => {
+test("masks exactly the requested range at every alignment and length", () => {
   const source = Buffer.from(Array.from({ length: 40 }, (_, at) => at * 7));
   for (let from = 0; from < 5; from++)
     for (let length = 0; length < 20; length++)

@@ -1,4 +1,4 @@
-/** A name server with a few records, for names that no real one has. */
+/** A minimal DNS server that serves A and SRV records for made-up names. */
 import { createSocket } from "node:dgram";
 
 export type Records = Readonly<
@@ -8,7 +8,7 @@ export type Records = Readonly<
 const [A, SRV] = [1, 33];
 const NAME_ERROR = 3;
 
-/** `IP:PORT` of the server, and its end. */
+/** Starts the server, and returns its `IP:PORT` address and a function that stops it. */
 export async function openNameServer(
   records: Records,
 ): Promise<{ readonly at: string; readonly close: () => void }> {

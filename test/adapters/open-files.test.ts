@@ -1,3 +1,4 @@
+/** Tests how the file descriptor limit caps the number of connections. */
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { connectionsFor, filesMax, limitIn } from "../../adapters/daemon/open-files.ts";
@@ -9,11 +10,11 @@ test.each([
   [1_000, 64, 16],
   [10, 64, 10],
   [1_000, null, 1_000],
-])("of %d connections, with %d descriptors, there may be %d", (asked, files, may) => {
+])("with %d connections configured and %d file descriptors, allows %d connections", (asked, files, may) => {
   expect(connectionsFor(asked, files)).toBe(may);
 });
 
-test("the limit is the soft one of this process; without a limit there is none", () => {
+test('reads the soft limit from /proc/self/limits, and returns null for "unlimited"', () => {
   const text = readFileSync("/proc/self/limits", "utf8");
   expect(limitIn(text)).toBe(filesMax());
   const row = "Max open files            64                   4096                 files     \n";

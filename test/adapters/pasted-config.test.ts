@@ -1,4 +1,7 @@
-/** Configuration as people paste and type it: Markdown fences, capitalised booleans, and options copied from authorized_keys. */
+/**
+ * Tests configuration as people paste and type it: Markdown fences, capitalised booleans, and options copied from
+ * authorized_keys.
+ */
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -54,7 +57,7 @@ test.each<[string, string, (text: string) => readonly Problem[]]>([
   ["cluster.key", newClusterKey().line.trim(), (text) => parseClusterKeys("f", Buffer.from(text)).problems],
   ["page-tokens.txt", "# none", tokenProblems],
   ["a keep list", "v1", keepProblems],
-])("names both Markdown fences around %s, and reports nothing else", (_, content, problemsOf) => {
+])("reports both Markdown fences around %s, and nothing else", (_, content, problemsOf) => {
   for (const start of ["```", "```yaml", "\ufeff```text", "  ````"]) {
     const problems = problemsOf(`${start}\r\n${content}\r\n  \`\`\`\r\n`);
     const fences = [1, 3].map((line) => ({ line, what: expect.stringContaining("Markdown code fence") }));
@@ -62,7 +65,7 @@ test.each<[string, string, (text: string) => readonly Problem[]]>([
   }
 });
 
-test("names a Markdown fence in a file of changes", () => {
+test("reports a Markdown fence in the change list of a patch", () => {
   expect(parseChanges(byteStringOfText("~~~\nremove /a\n~~~\n"))).toMatchObject({
     detail: expect.stringMatching(/^line 1: a Markdown code fence/),
   });

@@ -1,3 +1,7 @@
+/**
+ * Tests the small production adapters behind the driver's ports: clock, signature verifier, digester, name resolver,
+ * HTTP client and process statistics.
+ */
 import { createServer, type RequestListener, type Server } from "node:http";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import type { AddressInfo } from "node:net";
@@ -29,14 +33,14 @@ afterEach(async () => {
   for (const end of ends.splice(0)) await end();
 });
 
-test("the newest alarm rings, at its time and alone", async () => {
+test("the clock fires only the most recently set alarm, and not before it is due", async () => {
   const clock = createClock();
   ends.push(() => clock.close());
   const rung: string[] = [];
   const start = clock.now().mono;
   await new Promise<void>((done) => {
     clock.setAlarm((start + 10) as MonoMs, () => rung.push("replaced"));
-    clock.setAlarm((start + 10_000_000_000) as MonoMs, () => rung.push("far")); // above a timer's bound
+    clock.setAlarm((start + 10_000_000_000) as MonoMs, () => rung.push("far")); // exceeds the range of setTimeout
     clock.setAlarm((start + 30) as MonoMs, () => rung.push("same time, replaced"));
     clock.setAlarm((start + 30) as MonoMs, () => {
       rung.push("newest");
@@ -48,7 +52,7 @@ test("the newest alarm rings, at its time and alone", async () => {
   expect(Number.isInteger(clock.now().mono)).toBe(true);
 });
 
-test("an alarm that was due long ago rings at once, and never is never", async () => {
+test("the clock fires an overdue alarm immediately, and never fires one set to infinity", async () => {
   const clock = createClock();
   ends.push(() => clock.close());
   clock.setAlarm(Number.POSITIVE_INFINITY as MonoMs, () => {
@@ -57,7 +61,7 @@ test("an alarm that was due long ago rings at once, and never is never", async (
   await new Promise<void>((done) => clock.setAlarm(0 as MonoMs, done));
 });
 
-test("signatures hold by their key, payload and bytes alone, also when asked a second time", async () => {
+test("the verifier checks key, payload and signature, and returns the same results from its cache", async () => {
   const verifier = createVerifier();
   const seed = new Uint8Array(32).fill(7);
   const payload = new Uint8Array([1, 2, 3]);
@@ -73,7 +77,7 @@ test("signatures hold by their key, payload and bytes alone, also when asked a s
     { ...good, publicKey: ed25519.getPublicKey(new Uint8Array(32).fill(8)) },
     { ...good, publicKey: new Uint8Array(31) },
     { ...good, signature: new Uint8Array(63) },
-    { ...good, publicKey: new Uint8Array(32).fill(0xff) }, // no point of the curve
+    { ...good, publicKey: new Uint8Array(32).fill(0xff) }, // not a point on the curve
     good,
   ];
   const ask = (list: readonly SignatureCheck[]) =>
@@ -84,17 +88,17 @@ test("signatures hold by their key, payload and bytes alone, also when asked a s
   verifier.verify(checks, (holds) => {
     inside = holds;
   });
-  expect(inside).toEqual(wanted); // remembered, so answered inside the call
+  expect(inside).toEqual(wanted); // cached results are returned synchronously
   expect(await ask([])).toEqual([]);
 });
 
-test("what is remembered has a bound, and the oldest goes first", () => {
+test("BoundedMap evicts its oldest entry when it is full", () => {
   const map = new BoundedMap<number>(2);
   for (const [at, name] of ["a", "b", "c"].entries()) map.set(name, at);
   expect([map.get("a"), map.get("b"), map.get("c"), map.size]).toEqual([undefined, 1, 2, 2]);
 });
 
-test("digests equal those of the kernel's own implementation", async () => {
+test("the digester matches the kernel's own BLAKE2b implementation", async () => {
   const digester = await createDigester();
   for (const size of [0, 1, 127, 128, 129, 70_000]) {
     const bytes = new Uint8Array(size).fill(size);
@@ -103,10 +107,10 @@ test("digests equal those of the kernel's own implementation", async () => {
   }
 });
 
-test("addresses pass with the port appended, and the hosts file comes before any name server", async () => {
+test("the resolver appends the default port to IP addresses, and consults the hosts file before DNS", async () => {
   const hostsFile = join(folder, "hosts");
   writeFileSync(hostsFile, "# nothing\n10.1.2.3 n1 N1.Example.org # comment n9\nfe80::1 n1\nrubbish n2\n");
-  // A name server that nobody runs: a name that is asked for there fails.
+  // No DNS server listens on this port, so any name that is sent to it fails.
   const names = createNames({ port: 24783, hostsFile, servers: ["127.0.0.1:1"] });
   const ask = (name: string) => new Promise((done) => names.resolve(name, done));
   expect(await ask("127.0.0.2")).toEqual(["127.0.0.2:24783"]);
@@ -120,10 +124,10 @@ test("addresses pass with the port appended, and the hosts file comes before any
   expect(await new Promise((done) => names.resolve("n1:7", done, 9))).toEqual(["10.1.2.3:7", "[fe80::1]:7"]);
   expect(await ask("n9.invalid")).toEqual([]);
   expect(await ask("")).toEqual([]);
-  expect(await ask("localhost")).toContain("127.0.0.1:24783"); // the system's own resolver, asked last
+  expect(await ask("localhost")).toContain("127.0.0.1:24783"); // falls back to the operating system's resolver
 });
 
-test("however an address is written, it is one", async () => {
+test("the resolver normalises all spellings of an IP address", async () => {
   const hostsFile = join(folder, "spelled");
   writeFileSync(hostsFile, "0:0::1 n1\n::1 n1\n");
   const names = createNames({ port: 5, hostsFile, servers: ["127.0.0.1:1"] });
@@ -137,7 +141,7 @@ test("however an address is written, it is one", async () => {
   expect(await ask("FE80:0::1%lo")).toEqual(["[fe80::1%lo]:5"]);
 });
 
-test("an SRV record with port 0 gets the default port", async () => {
+test("the resolver uses the default port for an SRV record with port 0", async () => {
   const server = await openNameServer({
     "_ciruela._tcp.example.org": {
       srv: [
@@ -153,7 +157,7 @@ test("an SRV record with port 0 gets the default port", async () => {
   expect(found).toEqual(["10.0.0.1:24783"]);
 });
 
-test("a service is all servers of its SRV records; a name that leads to this machine itself leads nowhere", async () => {
+test("the resolver expands SRV records, and drops loopback and unspecified addresses from DNS responses", async () => {
   const server = await openNameServer({
     "_ciruela._tcp.example.org": {
       srv: [
@@ -178,7 +182,7 @@ test("a service is all servers of its SRV records; a name that leads to this mac
   expect(await ask("both.example.org")).toEqual(["10.0.0.3:24783"]);
 });
 
-test("a service that is not there has no addresses, and no empty name is looked up", async () => {
+test("the resolver returns no addresses for an SRV record with an empty target, without looking it up", async () => {
   const server = await openNameServer({ "_ciruela._tcp.example.org": { srv: [["", 0]] } });
   ends.push(server.close);
   const warnings: string[] = [];
@@ -191,7 +195,7 @@ test("a service that is not there has no addresses, and no empty name is looked 
   expect(warnings).toEqual([]);
 });
 
-test("name servers are read again when their list has changed", async () => {
+test("the resolver reloads its DNS servers when resolv.conf changes or a query fails", async () => {
   const [one, two] = await Promise.all(
     ["10.0.0.1", "10.0.0.2"].map((ip) => openNameServer({ "a.example.org": { a: [ip] } })),
   );
@@ -213,7 +217,7 @@ test("name servers are read again when their list has changed", async () => {
   two.close();
   expect(await ask()).toEqual([]);
   await ask();
-  expect(made).toEqual(["one\n", "another\n", "another\n"]); // after a question without an answer
+  expect(made).toEqual(["one\n", "another\n", "another\n"]); // the third follows the failed query
 });
 
 async function serve(listener: RequestListener): Promise<Address> {
@@ -229,7 +233,7 @@ async function serve(listener: RequestListener): Promise<Address> {
 const page = (address: Address, path = "/") =>
   new Promise<Uint8Array | null>((done) => createPages({ localHost: "127.0.0.3" }).get(address, path, done));
 
-test("a page arrives whole, asked from the server's own address", async () => {
+test("the HTTP client fetches a whole page from the configured local address", async () => {
   const address = await serve((request, response) =>
     response.end(`${request.url} ${request.socket.remoteAddress}`),
   );
@@ -237,25 +241,25 @@ test("a page arrives whole, asked from the server's own address", async () => {
 });
 
 test.each<[string, RequestListener]>([
-  ["another status", (_, response) => response.writeHead(404).end("Not found")],
-  ["more than a server may have", (_, response) => response.end(Buffer.alloc(BASES_PAGE_BYTES_MAX + 1))],
+  ["a 404 response", (_, response) => response.writeHead(404).end("Not found")],
+  ["a body above the size limit", (_, response) => response.end(Buffer.alloc(BASES_PAGE_BYTES_MAX + 1))],
   [
-    "an end in the middle",
+    "a truncated body",
     (_, response) => response.writeHead(200, { "content-length": 9 }).end("a", () => response.destroy()),
   ],
-  ["no answer", () => {}],
+  ["a server that never responds", () => {}],
   [
-    "a byte now and then",
+    "a body that trickles in forever",
     (_, response) => {
       const drip = setInterval(() => response.write("x"), 100);
       response.on("close", () => clearInterval(drip));
     },
   ],
-])("%s is no page", async (_, listener) => {
+])("the HTTP client returns null for %s", async (_, listener) => {
   expect(await page(await serve(listener))).toBeNull();
 });
 
-test("of long pages at once as much is held as of one, and short ones come all the same", async () => {
+test("the HTTP client limits the total size of concurrent large pages, but still fetches small ones", async () => {
   const pages = createPages({ localHost: "127.0.0.3", bytesMax: 4_000_000 });
   const ask = (bytes: number, begun: () => void = () => {}) =>
     serve((_, response) => {
@@ -272,17 +276,17 @@ test("of long pages at once as much is held as of one, and short ones come all t
   expect(await ask(3_000_000)).toBe(3_000_000);
 });
 
-test("a path that no request can have is no page", async () => {
+test("the HTTP client returns null for a path that is invalid in a request line", async () => {
   const address = await serve((_, response) => response.end("a page"));
   for (const path of ["/list-dir/a b", "/list-dir/\u00e9", "/list-dir/a\r\nHost: x", ""])
     expect(await page(address, path)).toBeNull();
 });
 
-test("an address without a listener gives no page", async () => {
+test("the HTTP client returns null when the connection is refused", async () => {
   expect(await page("127.0.0.2:1" as Address)).toBeNull();
 });
 
-test("figures of the process come after the first two samples, and are numbers", async () => {
+test("process statistics are finite numbers, and appear after the first two samples", async () => {
   const stats = createProcessStats(50);
   ends.push(() => stats.close());
   expect(stats.process()).toBeNull();
@@ -295,7 +299,7 @@ test("figures of the process come after the first two samples, and are numbers",
   expect(Object.keys(stats.threads())).toContain("main");
 });
 
-test("without questions, figures are of a longer time; after a question they are of the usual one again", async () => {
+test("process statistics are sampled less often while nobody reads them, and at the normal rate after a read", async () => {
   const stats = createProcessStats(10);
   ends.push(() => stats.close());
   const rest = (samples: number) => new Promise((done) => setTimeout(done, samples * 10));

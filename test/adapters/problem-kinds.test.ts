@@ -1,7 +1,8 @@
 /**
- * Each kind of problem of `kernel/about.ts` is brought about once, and its text says what happened and what to do. A new kind does
- * not compile before it has its way here. Those of the operator's files come from real files, the others from a server whose disk
- * and peers the test plays.
+ * Triggers every kind of problem in `kernel/about.ts` once, and checks that its message states the cause and the
+ * remedy. A new kind does not compile until it has an entry in `WAYS`.
+ *
+ * Configuration problems come from real files. The others come from a node whose disk and peers the test simulates.
  */
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -61,7 +62,7 @@ function started(more: RigOptions = {}, ...[images, lastRun]: Parameters<Rig["st
 type Answer = { readonly body: Uint8Array | null; readonly date?: UnixMs };
 const textOf = (text: string): Uint8Array => new TextEncoder().encode(text);
 
-/** So many seconds, in which these peers are heard, and pages are answered so. */
+/** Advances time by `seconds`. Each second, the peers in `heard` gossip, and `answer` responds to HTTP requests. */
 function pass(
   rig: Rig,
   seconds: number,
@@ -80,7 +81,7 @@ function pass(
   return rig;
 }
 
-/** Until the disk is asked for something, which it refuses. */
+/** Waits for a disk request of the given kind, and completes it with `answer` (an I/O error by default). */
 function refused(rig: Rig, kind: DiskRequest["kind"], answer: Parameters<Rig["disk"]>[1] = EIO): Rig {
   while (!rig.pending.some(({ request }) => request.kind === kind)) rig.wait(1_000);
   rig.disk(kind, answer);
@@ -102,7 +103,9 @@ function placed(more: Partial<Space>): Rig {
   return rig;
 }
 
-/** A server with sound files, of which one is changed: what it says at its next look, or at a reload. */
+/**
+ * Starts with a valid configuration, overwrites one file, and feeds the errors of the next poll or reload to a node.
+ */
 function changed(file: string, text: string, act: "look" | "reload" = "look"): Rig {
   const home = mkdtempSync(join(base, "etc-"));
   const db = join(home, "db");
@@ -114,7 +117,7 @@ function changed(file: string, text: string, act: "look" | "reload" = "look"): R
   write("peers.txt", "n1\n");
   write("cluster.key", printClusterKey());
   const read = readFolder(home, db);
-  if (!read.ok) throw new Error("the folder is sound");
+  if (!read.ok) throw new Error("the initial configuration must be valid");
   const sources = { path: home, options: read.security, isOpened: false };
   const keyring = createKeyring(trustedOf(readSecurity({ ...sources, wall: Date.now() }, "open")));
   const security = createLiveSecurity({ ...sources, db, keyring, wall: Date.now });
@@ -133,19 +136,19 @@ function changed(file: string, text: string, act: "look" | "reload" = "look"): R
   return rig;
 }
 
-/** A peer is asked for a list of its images, and sends something else. */
+/** Makes a peer respond to a listing request with a malformed listing. */
 function misled(): Rig {
   const rig = started();
   const baseDirs = new Map([["/site" as VPath, "ab".repeat(32) as Digest]]);
   const dialled = rig.gossip(1, { ...NOTHING, baseDirs }).find((each) => each.kind === "dial");
-  if (dialled?.kind !== "dial") throw new Error("the peer was not asked");
+  if (dialled?.kind !== "dial") throw new Error("the peer was not dialled");
   const { conn, address } = dialled;
   rig.feed({ kind: "conn_open", conn, address, side: "dialled" });
   const [id = 0] = rig.node.links.conns.get(conn)?.calls.keys() ?? [];
   const [configHash, keepListHash] = ["00".repeat(32) as Digest, "00".repeat(32) as Digest];
   const response = { type: "GetBaseDir", configHash, keepListHash, listing: [] } as const;
   const bytes = encodeFrame({ kind: "response", id, response });
-  bytes[bytes.length - 1] = 0x80; // a list in the place of a map
+  bytes[bytes.length - 1] = 0x80; // a CBOR array instead of a map
   rig.feed({ kind: "frame", conn, bytes });
   return rig;
 }
@@ -244,7 +247,7 @@ const WAYS: Readonly<Record<Kind, Way>> = {
     () => {
       const rig = started();
       const asked = rig.gossip(1, NOTHING, SELF).find((each) => each.kind === "http_get");
-      if (asked?.kind !== "http_get") throw new Error("the other server was not asked");
+      if (asked?.kind !== "http_get") throw new Error("no status request was sent to the other server");
       const body = textOf(JSON.stringify({ machine_id: SELF, run: "another" }));
       rig.feed({ kind: "http_got", op: asked.op, body });
       return rig;
@@ -280,7 +283,7 @@ const WAYS: Readonly<Record<Kind, Way>> = {
     () => {
       const rig = started({ limits: { stillMs: 20_000 } });
       rig.open(2);
-      rig.upload(2, 1, "a", IMAGE); // its promise is never written
+      rig.upload(2, 1, "a", IMAGE); // the upload record write never completes
       return pass(rig, 40);
     },
     /not responded for at least a minute: check the kernel log.*fsfreeze/,
@@ -325,14 +328,17 @@ const WAYS: Readonly<Record<Kind, Way>> = {
   "listing of PATH": [misled, /sent an invalid listing .*: upgrade or restart that server/],
 };
 
-test.each(Object.keys(PROBLEMS) as readonly Kind[])("%s: says what happened and what to do", (kind) => {
-  const [bring, says] = WAYS[kind];
-  const name = /(KEY|PATH|PLACE|ADDRESS)$/.exec(kind)?.[0] ?? "";
-  const start = kind.slice(0, kind.length - name.length);
-  const told = [...bring().node.problems.list].filter(([about]) =>
-    name === "" ? about === start : about.startsWith(start),
-  );
-  expect(told).toEqual([[expect.any(String), expect.stringMatching(says)]]);
-  const [[about, what] = ["", ""]] = told;
-  expect(what.startsWith(`${about.slice(start.length)}: `), `${about}: ${what}`).toBe(false);
-});
+test.each(Object.keys(PROBLEMS) as readonly Kind[])(
+  'the problem "%s" states its cause and its remedy',
+  (kind) => {
+    const [bring, says] = WAYS[kind];
+    const name = /(KEY|PATH|PLACE|ADDRESS)$/.exec(kind)?.[0] ?? "";
+    const start = kind.slice(0, kind.length - name.length);
+    const told = [...bring().node.problems.list].filter(([about]) =>
+      name === "" ? about === start : about.startsWith(start),
+    );
+    expect(told).toEqual([[expect.any(String), expect.stringMatching(says)]]);
+    const [[about, what] = ["", ""]] = told;
+    expect(what.startsWith(`${about.slice(start.length)}: `), `${about}: ${what}`).toBe(false);
+  },
+);

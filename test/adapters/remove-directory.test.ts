@@ -1,3 +1,4 @@
+/** Tests recursive deletion, which must not follow symlinks or cross mount points. */
 import { mkdirSync, mkdtempSync, readdirSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -21,12 +22,12 @@ afterEach(() => {
   rmSync(home, { recursive: true });
 });
 
-test("removes a tree, a link without its target, and nothing where nothing is", () => {
+test("removes a tree, removes a symlink but not its target, and ignores a missing path", () => {
   for (const path of ["alias", "tree/sub", "absent", "absent/too"]) removeRecursively(join(home, path));
   expect([readdirSync(home), readdirSync(join(home, "tree"))]).toEqual([["tree", "volume"], ["tail"]]);
 });
 
-test.runIf(canMountVolumes)("stops at a bind mount, also on a path through a link (needs root)", () => {
+test.runIf(canMountVolumes)("stops at a bind mount, even on a path through a symlink (needs root)", () => {
   bindMount(join(home, "volume"), join(home, "tree/sub/año 1"));
   let failure: unknown;
   try {
@@ -39,7 +40,7 @@ test.runIf(canMountVolumes)("stops at a bind mount, also on a path through a lin
   expect([readdirSync(join(home, "tree")), readdirSync(join(home, "volume"))]).toEqual([["sub"], ["file"]]);
 });
 
-test("parses the escapes of the mount table", () => {
+test("decodes octal escapes in the mount table", () => {
   const line = String.raw`36 35 98:0 /data /srv/a\040b\134c\012 rw shared:1 - ext4 /dev/sda1 rw`;
   expect(parseMountTable(`${line}\n`)).toEqual([{ parentId: 35, path: "/srv/a b\\c\n" }]);
 });

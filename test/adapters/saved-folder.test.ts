@@ -1,4 +1,7 @@
-/** A configuration folder as people save it: each file gives the meant result, or a message with the cause. */
+/**
+ * Tests common operator mistakes in the configuration directory. Each file must either have the intended effect or
+ * produce a message that names the cause.
+ */
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
@@ -40,7 +43,7 @@ beforeEach(() => {
   write("peers.txt", "n1\n");
 });
 
-/** What `--check-config` prints: first the problems. */
+/** Returns the output of `--check-config`, errors first, and whether the server would start. */
 function checked(): { readonly starts: boolean; readonly text: string } {
   const read = readFolder(home, db);
   const textOf = (lines: readonly string[]): string => lines.join("\n").replaceAll(`${home}/`, "");
@@ -53,10 +56,13 @@ function checked(): { readonly starts: boolean; readonly text: string } {
   return { starts: true, text: textOf([...problems.map(printProblem), ...lines]) };
 }
 
-/** The files of a running server: each call is a look, with its log and what it gives to the page. */
+/**
+ * Simulates a running server. Each call of the result polls the files, and returns the log output and the status page
+ * problems.
+ */
 function running() {
   const read = readFolder(home, db);
-  if (!read.ok) throw new Error("the server starts");
+  if (!read.ok) throw new Error("the initial configuration must be valid");
   const sources = { path: home, db, options: read.security, isOpened: false };
   const security = createLiveSecurity({ ...sources, keyring: createKeyring(), wall: Date.now });
   const live = createLiveFolder({ path: home, db, start: read.folder, host: "::", security });
@@ -69,7 +75,7 @@ function running() {
   };
 }
 
-describe("a file that was meant is named, and never read", () => {
+describe("misnamed configuration files", () => {
   test.each([
     ["cluster.key.txt", printClusterKey(), "rename it to cluster.key"],
     ["Cluster.key", printClusterKey(), "rename it to cluster.key"],
@@ -99,7 +105,7 @@ describe("a file that was meant is named, and never read", () => {
     ["retired-keys/master.pub", OLD, "rename it to master.key"],
     ["retired-keys/ci.pub", OLD, "rename it to ci.key"],
     ["retired_keys/master.key", OLD, "rename it to retired-keys"],
-  ])("%j", (name, text, advice) => {
+  ])("ignores %j and suggests the correct name or location", (name, text, advice) => {
     const look = running();
     look();
     write(name, text);
@@ -114,12 +120,12 @@ describe("a file that was meant is named, and never read", () => {
     expect(look().page).toEqual([null]);
   });
 
-  test("the page names several at once, also those of the start", () => {
+  test("reports several misnamed files together, including those present at startup", () => {
     for (const name of ["server.yml", "cluster.key.txt"]) write(name, "");
     expect(running()().page).toEqual([expect.stringMatching(/cluster\.key\.txt:.*; .*server\.yml:/)]);
   });
 
-  test("copies, notes, certificates and keys of other servers are no mistake", () => {
+  test("does not warn about backups, notes, certificates or unrelated keys", () => {
     const copies = [
       "server.yaml.bak",
       "master.key~",
@@ -184,7 +190,7 @@ test.each<[string, string, RegExp]>([
   ["configs/site.yaml", site("", root, "ci.key"), /write "ci", without the extension, .* keys\/ci\.key\n/],
   ["configs/site.yaml", site("auto-clean: true\nkeep-recent: 5 M"), /newer than 5 months\n/],
   ["configs/site.yaml", site("auto-clean: true\nkeep-recent: 1 month 2d"), /newer than 1 month 2 d\n/],
-])("a server starts with %s: %j", (name, text, says) => {
+])("starts, with the expected --check-config output, when %s contains %j", (name, text, says) => {
   write(name, text);
   expect(checked()).toEqual({ starts: true, text: expect.stringMatching(says) });
 });
@@ -192,7 +198,7 @@ test.each<[string, string, RegExp]>([
 test.each([
   ["server.yaml", "zone: off", /zone is not disabled/],
   ["configs/site.yaml", site("", "test"), /is a relative path/],
-])("log and page have the doubt of %s: %j", (name, text, says) => {
+])("reports a warning in the log and on the status page when %s contains %j", (name, text, says) => {
   write(name, text);
   expect(running()()).toMatchObject({
     logged: expect.stringMatching(says),
@@ -200,7 +206,7 @@ test.each([
   });
 });
 
-test("a padded address that is added takes no peer away from a running server", () => {
+test("a running server keeps its peers when an address with leading zeros is added", () => {
   const look = running();
   look();
   write("peers.txt", "127.0.0.010\nn2\n");
@@ -209,25 +215,25 @@ test("a padded address that is added takes no peer away from a running server", 
   expect(page).toEqual([expect.stringMatching(/leading zeros .*the previous peers stay/)]);
 });
 
-test("with padded addresses alone a server starts, and its page names the cause", () => {
+test("starts without peers and reports the cause when every address has leading zeros", () => {
   write("peers.txt", "127.0.0.010\n");
   expect(running()()).toMatchObject({ peers: [], page: [expect.stringContaining("leading zeros")] });
 });
 
-test("a mistake in the file of a directory is not blamed on server.yaml", () => {
+test("does not blame server.yaml for an error in a base directory's file", () => {
   write("server.yaml", "directories: {site: {keep-versions: 1}}\nenforce-download-keys: [site]\n");
   write("configs/site.yaml", site("auto-clean: perhaps"));
   expect(checked()).toEqual({ starts: false, text: expect.stringMatching(/^configs\/site\.yaml:5:13: .*$/) });
 });
 
-test("--check-config says what a hook in the upload gives to uploaders", () => {
+test("--check-config warns that a hook running in the uploaded tree gives uploaders the server's privileges", () => {
   write("server.yaml", "after: /bin/true\n");
   expect(checked().text).toMatch(/anyone who can deploy gains the server's privileges[^]*: sound \(/);
   write("server.yaml", `after: /bin/true\nhook-directory: ${db}\n`);
   expect(checked().text).not.toContain("anyone who can deploy");
 });
 
-test("the key of a certificate may have a byte-order mark, and UTF-16 is named", async () => {
+test("accepts a BOM in a certificate's private key, and reports UTF-16 encoding", async () => {
   const { certificate, key } = await makeCertificate("node1", { age: 1 });
   const problemsWith = (encoding: BufferEncoding): readonly string[] => {
     write("own.pem", certificate);
@@ -239,11 +245,11 @@ test("the key of a certificate may have a byte-order mark, and UTF-16 is named",
   expect(problemsWith("utf16le")).toEqual([expect.stringContaining("UTF-16")]);
 });
 
-describe("a wrong key file", () => {
+describe("an invalid key file", () => {
   const carl = `${newKeyPair("carl").public}\n`;
   const TYPO = "ssh-ed25519 AAAA!\n";
 
-  test("is named with the keys that stay because of it, and the check says what a running server does", () => {
+  test("reports the keys that stay active because of the error, on the status page and in --check-config", () => {
     write("keys/team.key", KEY + carl);
     const look = running();
     look();
@@ -265,10 +271,10 @@ describe("a wrong key file", () => {
 
   test.each([
     ["a key", KEY.trimEnd()],
-    ["a key and a blank", `${KEY.trimEnd()} `],
+    ["a key and a space", `${KEY.trimEnd()} `],
     ["a key without a comment", KEY.split(" ").slice(0, 2).join(" ")],
-    ["a note", "# our team"],
-  ])("with a key behind %s on one line says that there is no newline before it", (_, before) => {
+    ["a comment", "# our team"],
+  ])("reports a missing newline when a key follows %s on the same line", (_, before) => {
     const look = running();
     look();
     write("keys/team.key", before + carl);
@@ -278,7 +284,7 @@ describe("a wrong key file", () => {
     expect(look().logged).toContain(says);
   });
 
-  test("keeps the first of two keys on a line, and a key behind # is a note", () => {
+  test("keeps the first of two keys on one line, and treats a key after # as a comment", () => {
     write("keys/ci.key", KEY.trimEnd() + carl);
     expect(checked().text).toMatch(/^key \S+ test.* in keys\/ci\.key$/m);
     expect(running()().page).toEqual([expect.stringContaining("there is no newline before it")]);
@@ -287,7 +293,7 @@ describe("a wrong key file", () => {
   });
 });
 
-test("a warning about an option has the line of that option", () => {
+test("a warning about an option points to the line of that option", () => {
   write("configs/b.yaml", `# b\n${site("", join(base, "none"))}`);
   const own = "  site:\n    after: /no/own\n  other:\n    hook-directory: /no/folder\n";
   write("server.yaml", `zone: a\ncheck: /no/check\ndirectories:\n${own}`);
@@ -316,7 +322,7 @@ test.each([
     /:5:1: .* this option belongs in server\.yaml in the parent directory/,
   ],
   ["server.yaml", "auto_clean: true\n", /this option belongs in configs\/NAME\.yaml/],
-])("%s with %j is told where it belongs", (name, text, says) => {
+])("reports the correct location for the settings when %s contains %j", (name, text, says) => {
   write(name, text);
   expect(checked().text).toMatch(says);
 });

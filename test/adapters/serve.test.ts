@@ -1,3 +1,7 @@
+/**
+ * Tests `serve`, which connects a state machine to real sockets and storage threads: startup, shutdown and reloads. A
+ * toy machine replaces the kernel.
+ */
 import { createSocket } from "node:dgram";
 import { get } from "node:http";
 import { connect } from "node:net";
@@ -38,7 +42,7 @@ afterEach(async () => {
   server = null;
 });
 
-/** Recovers at its first wake, answers each datagram, and stops when it is told to. */
+/** A minimal state machine that runs recovery on its first wake-up, echoes datagrams, and stops on request. */
 function toyMachine(events: string[], obeysStop = true): Machine {
   let woken = false;
   return {
@@ -120,7 +124,7 @@ function canConnect(port: number): Promise<boolean> {
   });
 }
 
-/** The status of the status page when it is asked for under a name. */
+/** Requests the status page with the given Host header, and returns the HTTP status code. */
 function statusUnder(port: number, name: string): Promise<number> {
   return new Promise((done, fail) => {
     get({ host: HOST, port, path: "/status/", headers: { host: name } }, (response) => {
@@ -130,7 +134,7 @@ function statusUnder(port: number, name: string): Promise<number> {
   });
 }
 
-test("TCP is refused until recovery has been answered, and then pages are there", async () => {
+test("refuses TCP connections until recovery completes, and then serves status pages", async () => {
   const { lines, port } = await start();
   expect(await canConnect(port)).toBe(false);
   await until(() => lines.some((line) => line.startsWith("listening")));
@@ -144,7 +148,7 @@ test("TCP is refused until recovery has been answered, and then pages are there"
   expect(await statusUnder(port, "peer.example.org")).toBe(421);
 });
 
-test("datagrams come to the machine, and its answers leave from the port that listens", async () => {
+test("delivers datagrams to the state machine, and sends its replies from the listening port", async () => {
   const { lines, port } = await start();
   await until(() => lines.length === 2);
   const socket = createSocket("udp4");
@@ -156,7 +160,7 @@ test("datagrams come to the machine, and its answers leave from the port that li
   socket.close();
 });
 
-test("stop ends at once, and later events are dropped", async () => {
+test("stops promptly, and delivers no events after the stop", async () => {
   const { events, lines, port } = await start();
   await until(() => lines.length === 2);
   server?.stop();
@@ -165,7 +169,7 @@ test("stop ends at once, and later events are dropped", async () => {
   expect(await canConnect(port)).toBe(false);
 });
 
-/** What a client of 0.6.12 sends. */
+/** The WebSocket handshake that a 0.6.12 client sends. */
 const HANDSHAKE = [
   "GET / HTTP/1.1",
   "Host: ciruela",
@@ -177,7 +181,7 @@ const HANDSHAKE = [
   "\r\n",
 ].join("\r\n");
 
-test("a client of 0.6.12 that connects during a stop loses no connection right after its handshake", async () => {
+test("never closes a 0.6.12 client's connection immediately after its handshake during shutdown", async () => {
   const { lines, port } = await start();
   await until(() => lines.length === 2);
   const [early, late] = [0, 1].map(() => {
@@ -202,7 +206,7 @@ test("a client of 0.6.12 that connects during a stop loses no connection right a
   expect([late.heard, late.endedAt < early.endedAt]).toEqual(["", true]);
 });
 
-test("a machine that does not stop is cut off after four seconds", async () => {
+test("forces shutdown after four seconds if the state machine does not stop", async () => {
   const { lines } = await start({}, false);
   await until(() => lines.length === 2);
   server?.stop();
@@ -210,7 +214,7 @@ test("a machine that does not stop is cut off after four seconds", async () => {
   expect(lines.at(-1)).toBe('stop_cut {"after_ms":4000}');
 });
 
-test("a stop before recovery is over opens no port", async () => {
+test("opens no port when stopped during recovery", async () => {
   const { lines, port } = await start();
   server?.stop();
   await server?.ended;
@@ -218,18 +222,18 @@ test("a stop before recovery is over opens no port", async () => {
   expect(await canConnect(port)).toBe(false);
 });
 
-test("a recovery that fails ends the server with its code", async () => {
+test("exits with the error code of a failed recovery", async () => {
   await start({}, true, { locked: true });
   expect(await server?.ended).toEqual({ kind: "failed", code: "locked", detail: "another server" });
 });
 
-test("a port in use is found before recovery begins", async () => {
+test("fails on a port in use before recovery begins", async () => {
   const udp = await openUdp({ host: HOST, port: 0, receive: () => {} });
   await expect(start({ port: splitAddress(udp.address).port })).rejects.toThrow("EADDRINUSE");
   await udp.close();
 });
 
-test("peers and keys are told at the start and when they change, and a broken name delays no other", async () => {
+test("passes peers and keys to the state machine at startup and on reload, without waiting for an unresolvable name", async () => {
   let peers: readonly PeerEntry[] | null = [entry("127.0.0.9"), entry("name.invalid"), entry("127.0.0.8")];
   let keys: KeyRing | null = NO_KEYS;
   const told: string[] = [];

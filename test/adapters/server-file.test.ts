@@ -1,3 +1,4 @@
+/** Tests the parser for `server.yaml`. */
 import { expect, test } from "vitest";
 import { DEFAULT_SETTINGS } from "../../kernel/config.ts";
 import { NO_SECURITY, parseServerFile } from "../../adapters/config/server-file.ts";
@@ -11,7 +12,7 @@ test.each([
   ["zone: frankfurt\n", "frankfurt"],
   ["\ufeff# where it stands\r\nzone: 'eu-1.a'\r\n", "eu-1.a"],
   ["_note: anything\nzone: 12\n", "12"],
-])("%j is read", (text, zone) => {
+])("parses the zone from %j", (text, zone) => {
   expect(parse(text)).toEqual({
     ok: true,
     doubts: [],
@@ -27,7 +28,7 @@ test.each([
   ["download-rate: 2G\n", { downloadRate: 2_000_000_000 }],
   ["download-rate: 100K\n", { downloadRate: 100_000 }],
   ["download-rate: 1_000_000\n", { downloadRate: 1_000_000 }],
-])("%j sets a bound of bandwidth", (text, rates) => {
+])("parses the bandwidth limits from %j", (text, rates) => {
   expect(parse(text)).toEqual({
     ok: true,
     doubts: [],
@@ -37,7 +38,7 @@ test.each([
   });
 });
 
-test("directories whose download-keys are enforced", () => {
+test("parses the list of directories in enforce-download-keys", () => {
   const settings = { ...DEFAULT_SETTINGS, enforceDownloadKeys: ["site", "blog"] };
   expect(parse("enforce_download_keys: [site, blog]\n")).toMatchObject({ ok: true, settings });
 });
@@ -63,7 +64,7 @@ test.each([
   ["upload-rate: 10 MB\n", 1, 'upload-rate is "10 MB"', "use bytes per second, such as 10MB or 500kB"],
   ["download-rates: 1M\n", 1, 'unknown option "download-rates"', "did you mean download-rate?"],
   ["frankfurt\n", 1, "not a YAML mapping", 'write lines such as "zone: NAME"'],
-])("%j is refused with its place", (text, line, what, mend) => {
+])("rejects %j with its line and a remedy", (text, line, what, mend) => {
   expect(parse(text)).toMatchObject({ ok: false, problems: [{ file: "server.yaml", line, what, mend }] });
 });
 
@@ -78,7 +79,7 @@ test.each([
     "tls_authority: c.pem\ntls_certificate: a.pem\ntls_key: b.pem\nmode: closed\n",
     { mode: "closed", certificate: { certificate: "a.pem", key: "b.pem", authority: "c.pem" } },
   ],
-])("%j is understood", (text, security) => {
+])("parses the security options from %j", (text, security) => {
   expect(parse(text)).toMatchObject({ ok: true, security: { ...NO_SECURITY, ...security } });
 });
 
@@ -92,7 +93,7 @@ test.each([
   ],
   ["tls-certificate: a.pem\n", 1, "tls-certificate is set without tls-key", "add tls-key: FILE"],
   ["\ntls-key: a.pem\n", 2, "tls-key is set without tls-certificate", "add tls-certificate: FILE"],
-])("%j is refused with its place: of security", (text, line, what, mend) => {
+])("rejects the security options %j with their line and a remedy", (text, line, what, mend) => {
   expect(parse(text)).toMatchObject({ ok: false, problems: [{ file: "server.yaml", line, what, mend }] });
 });
 
@@ -105,11 +106,11 @@ test.each([
   ["check: nginx -t  -p {}\n", { check: NGINX }],
   ["after: /usr/bin/true\nhook-timeout: 5s\n", { after: { command: ["/usr/bin/true"], timeoutMs: 5_000 } }],
   ["keep_versions: 5\n", { keepVersions: 5 }],
-])("%j counts for all directories", (text, settings) => {
+])("applies the top-level setting %j to all base directories", (text, settings) => {
   expect(parse(text)).toMatchObject({ ok: true, settings: { everywhere: { ...NONE, ...settings } } });
 });
 
-test("a directory has the settings of all, but for its own", () => {
+test("per-directory settings override the top-level ones, and inherit the rest", () => {
   const text = `check: nginx -t -p {}
 keep-versions: 3
 directories:
@@ -125,7 +126,7 @@ directories:
   expect(parse(text)).toMatchObject({ ok: true, settings: { directories } });
 });
 
-test("hook-directory and hook-timeout count for the commands of single directories, too", () => {
+test("applies top-level hook-directory and hook-timeout to per-directory hooks", () => {
   const text = `hook-directory: empty
 hook-timeout: 5s
 directories:
@@ -154,11 +155,11 @@ test.each([
   ["directories: [site]\n", 1, "directories is not a mapping"],
   ["directories:\n  site: 3\n", 2, "not a YAML mapping"],
   ["directories:\n  site:\n    zone: a\n", 3, 'unknown option "zone"'],
-])("%j of images is refused with its place", (text, line, what) => {
+])("rejects the hook or retention setting %j with its line", (text, line, what) => {
   expect(parse(text)).toMatchObject({ ok: false, problems: [{ line, what }] });
 });
 
-test("page-names are read as browsers send them", () => {
+test("normalises page-names to the form that browsers send in the Host header", () => {
   const pageNames = ["ciruela.example.org", "xn--bcher-kva.example"];
   expect(parse("page-names: [Ciruela.Example.org., bücher.example]\n")).toMatchObject({
     security: { pageNames },
@@ -166,7 +167,7 @@ test("page-names are read as browsers send them", () => {
 });
 
 test.each(["https://a.example", "a.example:443", "a.example/ciruela", "*.example", "a b", "a..example", ""])(
-  "%j is no name of a page",
+  "rejects %j as an entry in page-names",
   (name) => {
     expect(parse(`zone: a\npage-names: ["${name}"]\n`)).toMatchObject({
       ok: false,

@@ -1,10 +1,11 @@
+/** Tests the slot allocator for the buffer that storage threads share. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { bytesIn, createSharedRoom, type Slot, SLOT_BYTES } from "../../adapters/disk/shared-room.ts";
 
 const SLOTS = 8;
 
-test("what is there at once never overlaps, and all room comes back", () => {
+test("never overlaps live allocations, and recovers its full capacity when they are freed", () => {
   const steps = fc.array(fc.record({ length: fc.nat(4 * SLOT_BYTES), frees: fc.nat(3) }), { maxLength: 60 });
   fc.assert(
     fc.property(steps, (all) => {
@@ -27,7 +28,7 @@ test("what is there at once never overlaps, and all room comes back", () => {
   );
 });
 
-test("what is longer than all of it has no room", () => {
+test("returns null for data larger than the whole buffer", () => {
   const room = createSharedRoom(new SharedArrayBuffer(SLOTS * SLOT_BYTES));
   expect(room.put(new Uint8Array(SLOTS * SLOT_BYTES + 1))).toBeNull();
 });

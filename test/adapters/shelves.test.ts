@@ -1,4 +1,4 @@
-/** Where a client keeps digests, and when they go. */
+/** Tests the client's scan cache: where it is stored, and when it is invalidated. */
 import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -26,7 +26,7 @@ afterEach(() => {
   rmSync(folder, { recursive: true });
 });
 
-/** Asks a client's storage in turn; what it keeps is in the cache folder of this test. */
+/** Scans the source directory, saves the scan cache, then runs the requests in `more` and returns their results. */
 async function scan(keeps: boolean, ...more: readonly DiskRequest[]): Promise<readonly DiskResult[]> {
   const storage = await createSourceStorage(1, keeps);
   const ask = (request: DiskRequest) => new Promise<DiskResult>((done) => storage.run(request, done));
@@ -41,7 +41,7 @@ async function scan(keeps: boolean, ...more: readonly DiskRequest[]): Promise<re
 
 const kept = () => (existsSync(join(folder, "caches")) ? readdirSync(join(folder, "caches/ciruela")) : []);
 
-test("digests are the user's alone, and there are none without a cache", async () => {
+test("stores the scan cache with owner-only permissions, and not at all when caching is off", async () => {
   await scan(false);
   expect(kept()).toEqual([]);
   await scan(true);
@@ -51,7 +51,7 @@ test("digests are the user's alone, and there are none without a cache", async (
   expect(statSync(join(folder, "caches/ciruela")).mode & 0o777).toBe(0o700);
 });
 
-test("a block that is another one than its digest says takes all digests of the source away", async () => {
+test("deletes the scan cache of a source when a block does not match its cached hash", async () => {
   const hash = "0".repeat(64) as BlockHash;
   const read = {
     kind: "read_source",
@@ -65,7 +65,7 @@ test("a block that is another one than its digest says takes all digests of the 
   expect(kept()).toEqual([]);
 });
 
-test("a cache folder that is no absolute path is none; one that cannot be made is no trouble", async () => {
+test("ignores a relative XDG_CACHE_HOME, and tolerates a cache directory that cannot be created", async () => {
   vi.stubEnv("XDG_CACHE_HOME", "caches");
   vi.stubEnv("HOME", "/proc/none");
   expect(shelfOf(source)?.folder).toBe("/proc/none/.cache/ciruela");

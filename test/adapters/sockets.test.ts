@@ -1,3 +1,4 @@
+/** Tests the WebSocket and UDP transports on loopback sockets: delivery, size limits, liveness and back-pressure. */
 import { createServer, type Server } from "node:http";
 import { type AddressInfo, connect, type Socket } from "node:net";
 import { afterEach, expect, test } from "vitest";
@@ -43,12 +44,12 @@ async function openSide(
   return { links, notes, address: formatAddress(localHost, (server.address() as AddressInfo).port) };
 }
 
-test("addresses are written and read, IPv6 in brackets, mapped IPv4 plain", () => {
+test("formats and parses addresses, with brackets for IPv6 and plain IPv4 for mapped addresses", () => {
   expect(formatAddress("::ffff:127.0.0.1", 5)).toBe("127.0.0.1:5");
   expect(splitAddress(formatAddress("::1", 24783))).toEqual({ host: "::1", port: 24783 });
 });
 
-test("a frame travels both ways and an end is told to both, from the address that the dialler was given", async () => {
+test("dials from the configured address, delivers frames both ways, and reports the close to both sides", async () => {
   const one = await openSide("127.0.0.1");
   const two = await openSide("127.0.0.2");
   one.links.dial(7 as ConnId, two.address);
@@ -63,7 +64,7 @@ test("a frame travels both ways and an end is told to both, from the address tha
   expect(two.notes[1]).toBe("frame 2 3");
 });
 
-test("what is received can be copied with slice, and is no Buffer of Node", async () => {
+test("delivers plain Uint8Arrays, whose slice copies, rather than Node Buffers", async () => {
   const received: Uint8Array[] = [];
   const one = await openSide("127.0.0.1");
   const two = await openSide("127.0.0.2", (_, bytes) => received.push(bytes));
@@ -78,7 +79,7 @@ test("what is received can be copied with slice, and is no Buffer of Node", asyn
   for (const bytes of received) expect(bytes.slice().buffer).not.toBe(bytes.buffer);
 });
 
-test("an address that cannot be dialled is refused like one without a listener", async () => {
+test("reports an address that cannot be dialled as a refused connection", async () => {
   const one = await openSide("127.0.0.1");
   const addresses = ["[fe80::1%eth0]:24783", "127.0.0.1:70000", "127.0.0.1:1"];
   for (const [at, address] of addresses.entries()) one.links.dial((at * 2 + 1) as ConnId, address as Address);
@@ -86,19 +87,19 @@ test("an address that cannot be dialled is refused like one without a listener",
   expect(one.notes.toSorted()).toEqual(["closed 1 refused", "closed 3 refused", "closed 5 refused"]);
 });
 
-test("a long message is taken from a side that was asked for an index, and from no other that has dialled", async () => {
+test("accepts a very large message on an outbound connection, but not an unsolicited one on an inbound connection", async () => {
   const [one, two] = [await openSide("127.0.0.1"), await openSide("127.0.0.2")];
   const long = new Uint8Array(30_000_000);
   one.links.dial(1 as ConnId, two.address);
   await until(() => two.notes.length === 1);
-  two.links.send(2 as ConnId, long); // whom we have dialled we have asked something
+  two.links.send(2 as ConnId, long); // the dialling side expects large responses
   await until(() => one.notes.includes("frame 1 30000000"));
   one.links.send(1 as ConnId, long);
   await until(() => two.notes.length > 1 && two.notes.at(-1) !== "arriving 2");
   expect(two.notes.at(-1)).toBe("closed 2 broken");
 });
 
-test("a message of 60 MB travels; of two more that do not end, the one that breaks the common bound is cut off", async () => {
+test("delivers a 60 MB message, and closes only the connection whose partial message exceeds the shared limit", async () => {
   const one = await openSide("127.0.0.1");
   const two = await openSide("127.0.0.2");
   one.links.dial(1 as ConnId, two.address);
@@ -107,7 +108,7 @@ test("a message of 60 MB travels; of two more that do not end, the one that brea
   askIndex(2);
   one.links.send(1 as ConnId, new Uint8Array(60_000_000));
   await until(() => two.notes.includes("frame 2 60000000"));
-  // Two heads of 100 MB, and 90 MB behind each.
+  // Two connections each announce a 100 MB frame and send 90 MB of it.
   const head = Buffer.from("82ff0000000005f5e10000000000", "hex");
   const { port } = splitAddress(two.address);
   const sockets = [1, 2].map(() => {
@@ -129,7 +130,7 @@ test("a message of 60 MB travels; of two more that do not end, the one that brea
   await until(() => two.notes.includes("frame 2 40000"));
 });
 
-/** A client and the socket below it, by which it can be slow. */
+/** Returns a WebSocket client and its underlying socket, which tests use to throttle it. */
 async function clientOf(address: string) {
   const client = new WebSocket(`ws://${address}/`);
   ends.push(() => client.terminate());
@@ -139,12 +140,12 @@ async function clientOf(address: string) {
   return { client, wire };
 }
 
-test("a long message that goes on coming is told as long as it does", async () => {
+test("reports progress while a large message keeps arriving, and times out when it stops", async () => {
   const side = await openSide("127.0.0.1");
   const { client, wire } = await clientOf(side.address);
-  client.pause(); // it answers no ping
+  client.pause(); // a paused client does not respond to pings
   const arriving = () => side.notes.filter((note) => note === "arriving 2").length;
-  wire.write(Buffer.from("82ff0000000005f5e10000000000", "hex")); // the head of 100 MB
+  wire.write(Buffer.from("82ff0000000005f5e10000000000", "hex")); // header of a 100 MB frame
   wire.write(Buffer.alloc(100_000));
   const drip = setInterval(() => wire.write(Buffer.alloc(1_000)), 100);
   ends.push(() => clearInterval(drip));
@@ -154,7 +155,7 @@ test("a long message that goes on coming is told as long as it does", async () =
   expect(arriving()).toBeLessThanOrEqual(3);
 });
 
-test("a dial to a closed port ends as refused", async () => {
+test("reports a dial to a closed port as refused", async () => {
   const one = await openSide("127.0.0.1");
   one.links.dial(1 as ConnId, "127.0.0.1:1" as Address);
   await until(() => one.notes.length === 1);
@@ -165,23 +166,23 @@ test.each([
   ["a web page's origin", "/", { origin: "https://evil.example" }, 403],
   ["an origin without the slash", "/", { origin: "http://ciruela" }, 403],
   ["an origin with a path", "/", { origin: "http://ciruela/x/" }, 403],
-  ["an origin of a file", "/", { origin: "null" }, 403],
-  ["a browser's fetch", "/", { "sec-fetch-site": "same-origin" }, 403],
-  ["another target", "/?x", {}, 404],
-])("%s is refused", async (_, target, headers, status) => {
+  ["the null origin of a local file", "/", { origin: "null" }, 403],
+  ["a browser's Sec-Fetch-Site header", "/", { "sec-fetch-site": "same-origin" }, 403],
+  ["a target other than /", "/?x", {}, 404],
+])("rejects a WebSocket upgrade with %s", async (_, target, headers, status) => {
   const side = await openSide("127.0.0.1");
   const socket = new WebSocket(`ws://${side.address}${target}`, { headers });
   const answer = await new Promise((done) => {
     socket.on("unexpected-response", (__, response) => done(response.statusCode));
     socket.on("open", () => done("open"));
-    socket.on("error", () => {}); // terminating a refused handshake says so again
+    socket.on("error", () => {}); // terminating a rejected handshake emits an error
   });
   socket.terminate();
   expect(answer).toBe(status);
   expect(side.notes).toEqual([]);
 });
 
-test("another version of the protocol is refused, as 0.6.12 does", async () => {
+test("rejects another WebSocket protocol version, as 0.6.12 does", async () => {
   const side = await openSide("127.0.0.1");
   const socket = new WebSocket(`ws://${side.address}/`, { protocolVersion: 8 });
   const answer = await new Promise((done) => {
@@ -198,25 +199,28 @@ test.each([
   ["sync", "ciruela", "http://ciruela/"],
   ["upload", "node1.example.org:24783", "http://node1.example.org:24783/"],
   ["upload to an IPv6 address", "[fd00::1]:24783", "http://[fd00::1]:24783/"],
-])("what 0.6.12's %s sends is accepted, and no sub-protocol is answered", async (_, name, origin) => {
-  const side = await openSide("127.0.0.1");
-  const { host, port } = splitAddress(side.address);
-  const socket = connect(port, host);
-  socket.write(
-    `GET / HTTP/1.1\r\nHost: ${name}\r\nOrigin: ${origin}\r\nUser-Agent: tk-http/0.3.9\r\n` +
-      "Connection: upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Key: AAECAwQFBgcICQoLDA0ODw==\r\n" +
-      "Sec-WebSocket-Version: 13\r\n\r\n",
-  );
-  const head = await new Promise<string>((done) =>
-    socket.once("data", (data) => done(data.toString("latin1"))),
-  );
-  expect(head).toMatch(/^HTTP\/1\.1 101 /);
-  expect(head).not.toMatch(/sec-websocket-(protocol|extensions)/i);
-  socket.destroy();
-  await until(() => side.notes.some((note) => note.startsWith("closed")));
-});
+])(
+  "accepts the handshake of 0.6.12's %s, and negotiates no sub-protocol or extension",
+  async (_, name, origin) => {
+    const side = await openSide("127.0.0.1");
+    const { host, port } = splitAddress(side.address);
+    const socket = connect(port, host);
+    socket.write(
+      `GET / HTTP/1.1\r\nHost: ${name}\r\nOrigin: ${origin}\r\nUser-Agent: tk-http/0.3.9\r\n` +
+        "Connection: upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Key: AAECAwQFBgcICQoLDA0ODw==\r\n" +
+        "Sec-WebSocket-Version: 13\r\n\r\n",
+    );
+    const head = await new Promise<string>((done) =>
+      socket.once("data", (data) => done(data.toString("latin1"))),
+    );
+    expect(head).toMatch(/^HTTP\/1\.1 101 /);
+    expect(head).not.toMatch(/sec-websocket-(protocol|extensions)/i);
+    socket.destroy();
+    await until(() => side.notes.some((note) => note.startsWith("closed")));
+  },
+);
 
-test("a peer that says nothing is dropped as silent, though its socket stays open", async () => {
+test("drops a peer that sends nothing, even though its socket stays open", async () => {
   const side = await openSide("127.0.0.1");
   const { host, port } = splitAddress(side.address);
   const socket = connect(port, host);
@@ -228,7 +232,7 @@ test("a peer that says nothing is dropped as silent, though its socket stays ope
   await until(() => side.notes.includes("closed 2 silent"));
 });
 
-test("a reader that never reads is dropped, with what was queued for it", async () => {
+test("drops a peer that never reads, and discards its queued messages", async () => {
   const side = await openSide("127.0.0.1");
   const { host, port } = splitAddress(side.address);
   const socket = connect(port, host).pause();
@@ -244,10 +248,10 @@ test("a reader that never reads is dropped, with what was queued for it", async 
   expect(side.links.count()).toBe(0);
 });
 
-test("a long message goes out to the end over a slow line, though nothing is read from it meanwhile", async () => {
+test("finishes sending a large message over a slow link even though nothing is received meanwhile", async () => {
   const side = await openSide("127.0.0.1");
   const { client, wire } = await clientOf(side.address);
-  const slowUntil = performance.now() + 7_500; // longer than a silence may be
+  const slowUntil = performance.now() + 7_500; // longer than the idle timeout
   wire.on("data", () => {
     if (performance.now() > slowUntil) return;
     wire.pause();
@@ -263,7 +267,7 @@ test("a long message goes out to the end over a slow line, though nothing is rea
   expect([length, side.notes.slice(1)]).toEqual([60_000_000, []]);
 });
 
-test("pings that wait behind a long message are answered after it, and do not end the connection", async () => {
+test("responds to pings queued behind a large message afterwards, without closing the connection", async () => {
   const side = await openSide("127.0.0.1");
   const { client, wire } = await clientOf(side.address);
   const heard: string[] = [];
@@ -279,7 +283,7 @@ test("pings that wait behind a long message are answered after it, and do not en
   expect([heard[0], side.notes.slice(1)]).toEqual(["message 30000000", []]);
 });
 
-test("a client that asks without end and reads no answer is dropped, though its questions still wait", async () => {
+test("drops a client that keeps sending requests but reads no responses, even with requests still queued", async () => {
   const side = await openSide("127.0.0.1", (conn) => side.links.send(conn, new Uint8Array(64 * 1024)));
   const client = new WebSocket(`ws://${side.address}/`);
   ends.push(() => client.terminate());
@@ -295,7 +299,7 @@ test.each([
   [1024 * 1024, 2, 3],
   [2 * 1024 * 1024, 1, 1],
 ])(
-  "with answers of %i bytes on their way, %i to %i requests of a client that reads nothing are taken",
+  "with responses of %i bytes in flight, processes only %i to %i requests from a client that does not read",
   async (length, least, most) => {
     let [waiting, mostWaiting] = [0, 0];
     const side = await openSide("127.0.0.1", (conn) => {
@@ -311,7 +315,7 @@ test.each([
   },
 );
 
-test("a thousand questions that come at once are answered in their order, and few answers wait at a time", async () => {
+test("responds to a burst of 1,000 requests in order, with fewer than 100 responses queued at a time", async () => {
   const questions = Array.from({ length: 1_000 }, (_, at) => at % 251);
   let waiting = 0;
   let mostWaiting = 0;
@@ -335,7 +339,7 @@ test("a thousand questions that come at once are answered in their order, and fe
   expect(mostWaiting).toBeLessThan(100);
 });
 
-test("datagrams travel between loopback addresses on one port, from the port that listens", async () => {
+test("delivers datagrams between loopback addresses from the listening port, and counts oversized ones as refused", async () => {
   const got: string[] = [];
   const receive = (from: Address, bytes: Uint8Array) => void got.push(`${from} ${bytes.length}`);
   const one: UdpPort = await openUdp({ host: "127.0.0.1", port: 0, receive });
@@ -346,13 +350,13 @@ test("datagrams travel between loopback addresses on one port, from the port tha
     () => two.close(),
   );
   two.send(one.address, new Uint8Array(1400));
-  two.send(one.address, new Uint8Array(70_000)); // larger than a datagram can be
+  two.send(one.address, new Uint8Array(70_000)); // exceeds the maximum datagram size
   await until(() => got.length === 1 && two.refusedCount() === 1);
   expect(got).toEqual([`127.0.0.2:${port} 1400`]);
 });
 
 test.each([false, true])(
-  "a socket that listens everywhere by IPv6 reaches IPv4 too; alone: %j",
+  "a UDP socket bound to :: also exchanges IPv4 datagrams (IPv6-only sockets: %j)",
   async (isVersion6Alone) => {
     const got: string[] = [];
     const heard: string[] = [];
@@ -380,7 +384,7 @@ test.each([false, true])(
   },
 );
 
-test("a port in use is an error that the caller sees", async () => {
+test("openUdp rejects with EADDRINUSE when the port is in use", async () => {
   const one = await openUdp({ host: "127.0.0.1", port: 0, receive: () => {} });
   ends.push(() => one.close());
   const { port } = splitAddress(one.address);

@@ -1,4 +1,4 @@
-/** Room and writability of real folders, as a server learns them at its start. */
+/** Tests the free space and writability checks on real directories. */
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -12,7 +12,7 @@ import { until } from "./until.ts";
 const base = mkdtempSync(join(tmpdir(), "ciruela-space-"));
 afterAll(() => rmSync(base, { recursive: true, force: true }));
 
-test("a folder that is gone is told with the reason, and one that is there with its room", async () => {
+test("reports the error for a missing directory, and no error for an existing one", async () => {
   const gone = join(base, "gone") as RootName;
   let places: readonly Space[] = [];
   const watch = createSpaceWatch({
@@ -31,14 +31,14 @@ test("a folder that is gone is told with the reason, and one that is there with 
   expect(places[0]).not.toHaveProperty("refusal");
 });
 
-test("a file in the place of a folder is told as such", async () => {
+test("reports ENOTDIR for a file in place of a directory", async () => {
   const file = join(base, "file");
   writeFileSync(file, "");
   expect(await refusalOf(base)).toBeNull();
   expect(await refusalOf(file)).toEqual({ code: "not_a_directory", detail: "ENOTDIR" });
 });
 
-test("a file system that has stopped after an error is found by its device", () => {
+test("finds the devices of file systems that are in emergency read-only mode", () => {
   const mounts = [
     "46 28 7:0 / /srv/emergency_ro rw,relatime - ext4 /dev/loop0 rw,errors=remount-ro",
     "47 28 259:300 / /srv/b rw,relatime shared:1 - ext4 /dev/nvme0n1p3 rw,errors=remount-ro,emergency_ro",

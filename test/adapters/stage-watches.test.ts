@@ -1,4 +1,7 @@
-/** Descriptors that one thread leaves to another: each is closed once, and none stays open for a directory that is gone. */
+/**
+ * Tests the directory descriptors that storage threads hand to each other. Each must be closed exactly once, and none
+ * may stay open for a deleted directory.
+ */
 import {
   closeSync,
   mkdirSync,
@@ -23,18 +26,18 @@ function made(name: string): { readonly path: string; readonly fd: number } {
   return { path, fd: openSync(path, "r") };
 }
 
-/** How many descriptors of this process are of the test's directories. */
+/** Counts this process's open descriptors that refer to the test's directories. */
 function openHere(): number {
   return readdirSync("/proc/self/fd").filter((fd) => {
     try {
       return readlinkSync(`/proc/self/fd/${fd}`).startsWith(folder);
     } catch {
-      return false; // that of the list itself
+      return false; // the descriptor of readdir itself, now closed
     }
   }).length;
 }
 
-test("what one thread has added another one takes, and only once", () => {
+test("a descriptor added by one thread can be taken by another, exactly once", () => {
   const list = new SharedArrayBuffer(WATCHES_BYTES);
   const [one, other] = [createWatches(list), createWatches(list)];
   const [first, second] = [made("first"), made("second")];
@@ -47,7 +50,7 @@ test("what one thread has added another one takes, and only once", () => {
   expect(openHere()).toBe(0);
 });
 
-test("removed directories are let go with the next one, and the rest at the end", () => {
+test("closes descriptors of deleted directories on the next add, and all others at the end", () => {
   const watches = createWatches(new SharedArrayBuffer(WATCHES_BYTES));
   const [gone, next] = [made("gone"), made("next")];
   watches.add(gone.fd);
@@ -61,7 +64,7 @@ test("removed directories are let go with the next one, and the rest at the end"
   expect(openHere()).toBe(0);
 });
 
-test("where the list is full, no further one is held", () => {
+test("holds no further descriptor when the list is full", () => {
   const watches = createWatches(new SharedArrayBuffer(WATCHES_BYTES));
   const all = Array.from({ length: WATCHES_BYTES / 4 + 1 }, (_, at) => made(`full-${at}`));
   for (const { fd } of all) watches.add(fd);

@@ -1,3 +1,4 @@
+/** Tests the `statx` wrapper against Node's own `stat`. */
 import * as fs from "node:fs";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
@@ -12,7 +13,7 @@ afterAll(() => {
   fs.rmSync(folder, { recursive: true });
 });
 
-/** A file of 5 GiB that takes no room, and of so many seconds since 1970. */
+/** Creates a sparse 5 GiB file whose mtime is `seconds` after the epoch. */
 function sparse(name: string, seconds: number): string {
   const path = join(folder, name);
   const fd = fs.openSync(path, "w", 0o755);
@@ -22,25 +23,28 @@ function sparse(name: string, seconds: number): string {
   return path;
 }
 
-test.each([1, 2 ** 31 + 5])("size and time have all of their digits, also at %i s", (seconds) => {
-  const path = sparse(`file${seconds}`, seconds);
-  fs.linkSync(path, `${path}.link`);
-  const real = fs.statSync(path, { bigint: true });
-  const found = statAt(dir, `file${seconds}`);
-  expect(found).toMatchObject({
-    kind: "file",
-    size: 5 * 2 ** 30 + 7,
-    modified: Number(real.mtimeNs / 1_000_000_000n),
-    links: 2,
-    own: true,
-  });
-  expect(found.mode).toBe(Number(real.mode) & 0o7777);
-  const fd = fs.openSync(path, "r");
-  expect(statOpen(fd)).toEqual(found);
-  fs.closeSync(fd);
-});
+test.each([1, 2 ** 31 + 5])(
+  "reports a size above 4 GiB and an mtime of %i s without truncation",
+  (seconds) => {
+    const path = sparse(`file${seconds}`, seconds);
+    fs.linkSync(path, `${path}.link`);
+    const real = fs.statSync(path, { bigint: true });
+    const found = statAt(dir, `file${seconds}`);
+    expect(found).toMatchObject({
+      kind: "file",
+      size: 5 * 2 ** 30 + 7,
+      modified: Number(real.mtimeNs / 1_000_000_000n),
+      links: 2,
+      own: true,
+    });
+    expect(found.mode).toBe(Number(real.mode) & 0o7777);
+    const fd = fs.openSync(path, "r");
+    expect(statOpen(fd)).toEqual(found);
+    fs.closeSync(fd);
+  },
+);
 
-test("kinds are told apart, and a link is not followed", async () => {
+test("distinguishes directories, symlinks and other files, without following symlinks", async () => {
   fs.mkdirSync(join(folder, "directory"));
   fs.symlinkSync("directory", join(folder, "link"));
   const server = createServer();
@@ -53,7 +57,7 @@ test("kinds are told apart, and a link is not followed", async () => {
   server.close();
 });
 
-test("a change within one second is seen", () => {
+test("detects timestamp changes of less than a second", () => {
   const path = join(folder, "changing");
   fs.writeFileSync(path, "a");
   const before = statAt(dir, "changing");

@@ -1,4 +1,4 @@
-/** The limits of the status relay, and the timeout that it shares with the client. */
+/** Tests the limits of the status relay, and the HTTP timeout that it shares with the client. */
 import { once } from "node:events";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
@@ -9,7 +9,7 @@ import type { Pages } from "../../adapters/port.ts";
 import type { Address } from "../../kernel/ids.ts";
 import { accepted } from "../../kernel/result.ts";
 
-test("a response that arrives while the process is paused wins over the timeout", async () => {
+test("prefers a response that arrived while the process was paused to the expired timeout", async () => {
   const server = createServer((_, response) => {
     response.end("{}", () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1_100));
   }).listen(0, "127.0.138.1");
@@ -22,7 +22,7 @@ test("a response that arrives while the process is paused wins over the timeout"
   expect(body).not.toBeNull();
 });
 
-/** A relay whose requests to the peer stay in `pending` until the test completes them. */
+/** Creates a relay whose requests to the peer stay in `pending` until the test completes them. */
 function createStalledRelay() {
   const pending: Parameters<Pages["get"]>[2][] = [];
   const pages: Pages = { get: (_, __, done) => void pending.push(done) };
@@ -38,7 +38,7 @@ function createStalledRelay() {
   return { pending, statuses, request: () => relay(null, "", ({ status }) => statuses.push(status)) };
 }
 
-test("limits the requests in flight to one peer, also after their clients have left", () => {
+test("limits the requests in flight to one peer, even after their clients have disconnected", () => {
   const { pending, statuses, request } = createStalledRelay();
   for (let count = 0; count < 65; count++) request()();
   expect([pending.length, statuses]).toEqual([64, [503]]);
@@ -47,7 +47,7 @@ test("limits the requests in flight to one peer, also after their clients have l
   expect(pending).toHaveLength(65);
 });
 
-test("limits the bytes that clients have not read", () => {
+test("limits the buffered response bytes that clients have not read", () => {
   const { pending, statuses, request } = createStalledRelay();
   const fetchLargePage = (): (() => void) => {
     const release = request();

@@ -1,3 +1,7 @@
+/**
+ * Tests the pool of storage threads: buffer transfer, locking, queue limits, startup and failure. Most tests use the
+ * stub routines in `tiny-program.mjs`.
+ */
 import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -55,7 +59,7 @@ function readBlock(offset: number, length: number, file = "file"): DiskRequest {
   return { kind: "read_block", place, stage: null, file: file as ByteString, offset, length };
 }
 
-test("blocks that are views of one received slab are written and read back, and the slab stays its owner's", async () => {
+test("writes and reads back blocks that are views of one buffer, without detaching that buffer", async () => {
   await open(2);
   writeFileSync(join(folder, "file"), "");
   const slab = Buffer.alloc(8 * BLOCK);
@@ -65,7 +69,7 @@ test("blocks that are views of one received slab are written and read back, and 
     blocks.map((bytes, at) => run(writeBlock(bytes, at * BLOCK, toHex(digestBytes("blake2b/256", bytes))))),
   );
   expect(written.every((result) => result.ok)).toBe(true);
-  expect(slab.length).toBe(8 * BLOCK); // a moved buffer would be empty
+  expect(slab.length).toBe(8 * BLOCK); // a transferred buffer would be empty
   expect(readFileSync(join(folder, "file")).equals(slab)).toBe(true);
   const read = await run(readBlock(3 * BLOCK, BLOCK));
   expect(
@@ -75,7 +79,7 @@ test("blocks that are views of one received slab are written and read back, and 
   ).toBe(true);
 });
 
-test("what a program refuses and what the disk refuses come back as codes", async () => {
+test("returns errors of the storage routine and of the disk as error codes", async () => {
   await open(1);
   writeFileSync(join(folder, "file"), "");
   const wrong = await run(writeBlock(new Uint8Array(5), 0, "00".repeat(32)));
@@ -89,7 +93,7 @@ test("what a program refuses and what the disk refuses come back as codes", asyn
   });
 });
 
-test("flat arrays of an index arrive whole, with the context that the threads were started with", async () => {
+test("returns an index's typed arrays intact, and passes the startup context to the routine", async () => {
   await open(1);
   const result = await run({ kind: "load_index", image });
   expect(result).toEqual({
@@ -98,7 +102,7 @@ test("flat arrays of an index arrive whole, with the context that the threads we
   });
 });
 
-test("a program of a second lets reads of the same thread through at its checkpoints", async () => {
+test("a long storage routine yields to reads on the same thread at its checkpoints", async () => {
   await open(1);
   writeFileSync(join(folder, "file"), "abc");
   const other: Place = { path: "/site/b" as VPath, root: place.root };
@@ -111,7 +115,7 @@ test("a program of a second lets reads of the same thread through at its checkpo
   await long;
 });
 
-test("requests of one path that exclude each other run one after the other", async () => {
+test("serialises conflicting requests for the same path", async () => {
   await open(3);
   const order: string[] = [];
   writeFileSync(join(folder, "file"), "abc");
@@ -122,7 +126,7 @@ test("requests of one path that exclude each other run one after the other", asy
   expect(order).toEqual(["alone", "read, which waited"]);
 });
 
-test("the request beyond the bound is refused at once, and those before it are answered", async () => {
+test("rejects a request immediately when the queue is full, and completes the queued ones", async () => {
   await open(2);
   writeFileSync(join(folder, "file"), "abc");
   const answers = Array.from({ length: STORAGE_QUEUE_MAX }, () => run(readBlock(0, 3)));
@@ -130,7 +134,7 @@ test("the request beyond the bound is refused at once, and those before it are a
   expect((await Promise.all(answers)).every((result) => result.ok)).toBe(true);
 });
 
-test("a second thread starts when a request meets another, and no more than were allowed", async () => {
+test("starts a second thread only for concurrent requests, and never exceeds the thread limit", async () => {
   await open(2);
   const where = async () => {
     const result = await run({ kind: "list_index_folders" });
@@ -145,7 +149,7 @@ test("a second thread starts when a request meets another, and no more than were
   expect(seen.size).toBe(2);
 });
 
-test("a long request says that it goes on, and a short one says nothing", async () => {
+test("reports progress for a long request, but not for a short one", async () => {
   await open(1);
   const moves: string[] = [];
   const long = { kind: "delete_old", place, stage: "s" } as const;
@@ -158,7 +162,7 @@ test("a long request says that it goes on, and a short one says nothing", async 
   expect(moves).not.toContain("short");
 });
 
-test("a thread goes on reading after it has answered that a stage is gone", async () => {
+test("a thread keeps serving reads after a read from a deleted stage", async () => {
   let died: (error: Error) => void = () => {};
   const death = new Promise<Error>((done) => (died = done));
   storage = await openStorageThreads({ threads: 1, context: {}, died });
@@ -171,7 +175,7 @@ test("a thread goes on reading after it has answered that a stage is gone", asyn
   }
 });
 
-test("a stop while a further thread starts does not abort the process", async () => {
+test("closing the pool while another thread is starting does not abort the process", async () => {
   for (let waitMs = 0; waitMs <= 120; waitMs += 15) {
     await open(2);
     for (let nth = 0; nth < 2; nth++) storage.run({ kind: "list_index_folders" }, () => {});
@@ -181,7 +185,7 @@ test("a stop while a further thread starts does not abort the process", async ()
   }
 });
 
-test("a further thread that cannot start leaves the work to the first one", async () => {
+test("keeps working on the first thread when an additional thread fails to start", async () => {
   const program = join(folder, "removed-program.mjs");
   const tiny = fileURLToPath(new URL("./tiny-program.mjs", import.meta.url));
   symlinkSync(tiny, program);
@@ -196,7 +200,7 @@ test("a further thread that cannot start leaves the work to the first one", asyn
   expect(deaths).toEqual([]);
 });
 
-test("a bug in a thread is told, for the process to end", async () => {
+test("reports an exception in a thread, so that the process can exit", async () => {
   await open(1);
   storage.run({ kind: "seal_index", tree: {} as never }, () => {});
   while (deaths.length === 0) await new Promise((done) => setTimeout(done, 5));
@@ -204,7 +208,7 @@ test("a bug in a thread is told, for the process to end", async () => {
   expect(deaths.map(({ message }) => message)).toEqual(["planted bug"]);
 });
 
-test("a module that does not load fails the start", async () => {
+test("fails to start when the storage module cannot be loaded", async () => {
   const opening = openStorageThreads({
     threads: 1,
     program: "file:///absent.mjs",
@@ -214,7 +218,7 @@ test("a module that does not load fails the start", async () => {
   await expect(opening).rejects.toThrow("absent.mjs");
 });
 
-test("a long frame is written without a copy, and its memory is given up", async () => {
+test("transfers a large frame to the thread without copying it", async () => {
   await open(1);
   writeFileSync(join(folder, "file"), "");
   const frame = new Uint8Array(3 * BLOCK + 9).fill(7);

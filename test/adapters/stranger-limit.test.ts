@@ -1,3 +1,4 @@
+/** Tests the rate limit on datagrams from addresses that are not in the peer list. */
 import { createSocket, type Socket } from "node:dgram";
 import { once } from "node:events";
 import { afterEach, expect, test } from "vitest";
@@ -22,45 +23,48 @@ const FLOOD = 6_000;
 
 test.each([
   { host: "127.0.0.1", peer: "127.0.0.7", peers: ["10.0.0.1", "fe80::1%lo"], from: "127.0.0.66" },
-  { host: "127.0.0.1", peer: "127.0.0.7", peers: [], from: "127.0.0.7" }, // at another port
+  { host: "127.0.0.1", peer: "127.0.0.7", peers: [], from: "127.0.0.7" }, // the peer's IP, but another port
   { host: "::", peer: "127.0.0.7", peers: ["::7"], from: "127.0.0.66" },
   { host: "::", peer: "::1", peers: ["::7", "10.0.0.1"], from: "127.0.0.66" },
-])("a flood of $from at $host is dropped unread, and $peer is heard", async ({ host, peer, peers, from }) => {
-  const heard = new Map<string, number>();
-  const friend = await speaker(peer);
-  const stranger = await speaker(from);
-  const server = await openUdp({
-    host,
-    port: 0,
-    peers: () => new Set([...peers, peer].map((each) => formatAddress(each, friend.address().port))),
-    receive(_, bytes) {
-      const who = String(Buffer.from(bytes));
-      heard.set(who, (heard.get(who) ?? 0) + 1);
-    },
-  });
-  ends.push(() => server.close());
-  const { port } = splitAddress(server.address);
-  const send = (socket: Socket, what: string) =>
-    new Promise((sent) =>
-      socket.send(what, port, socket === friend && peer === "::1" ? "::1" : "127.0.0.1", sent),
-    );
+])(
+  "a server on $host drops a flood from $from, but receives every datagram of the peer $peer",
+  async ({ host, peer, peers, from }) => {
+    const heard = new Map<string, number>();
+    const friend = await speaker(peer);
+    const stranger = await speaker(from);
+    const server = await openUdp({
+      host,
+      port: 0,
+      peers: () => new Set([...peers, peer].map((each) => formatAddress(each, friend.address().port))),
+      receive(_, bytes) {
+        const who = String(Buffer.from(bytes));
+        heard.set(who, (heard.get(who) ?? 0) + 1);
+      },
+    });
+    ends.push(() => server.close());
+    const { port } = splitAddress(server.address);
+    const send = (socket: Socket, what: string) =>
+      new Promise((sent) =>
+        socket.send(what, port, socket === friend && peer === "::1" ? "::1" : "127.0.0.1", sent),
+      );
 
-  for (let at = 1; at <= FLOOD; at++) {
-    await send(stranger, "stranger");
-    if (at % 100 > 0) continue;
-    await send(friend, "peer");
-    await until(() => heard.get("peer") === at / 100); // and so all before it was read, or dropped
-  }
-  expect(heard.get("stranger")).toBeGreaterThanOrEqual(2_000);
-  expect(heard.get("stranger")).toBeLessThan(FLOOD);
-  // In the next second a stranger is read again: the flood may be over.
-  await until(() => {
-    void send(stranger, "again");
-    return heard.has("again");
-  });
-});
+    for (let at = 1; at <= FLOOD; at++) {
+      await send(stranger, "stranger");
+      if (at % 100 > 0) continue;
+      await send(friend, "peer");
+      await until(() => heard.get("peer") === at / 100); // so all earlier datagrams were read or dropped
+    }
+    expect(heard.get("stranger")).toBeGreaterThanOrEqual(2_000);
+    expect(heard.get("stranger")).toBeLessThan(FLOOD);
+    // The limit resets every second, so the unlisted host is eventually received again.
+    await until(() => {
+      void send(stranger, "again");
+      return heard.has("again");
+    });
+  },
+);
 
-test("without a list of peers no host is a stranger", async () => {
+test("applies no rate limit without a peer list", async () => {
   let count = 0;
   const server = await openUdp({ host: "127.0.0.1", port: 0, receive: () => (count += 1) });
   ends.push(() => server.close());

@@ -1,4 +1,4 @@
-/** One sync for a whole file system: only where it is worth as many as there are files. */
+/** Tests that one `syncfs` replaces per-file syncs only where it gives the same guarantee. */
 import { expect, test } from "vitest";
 import { tellsLosses } from "../../adapters/disk/sync-file-system.ts";
 import { type FsCall, FsFailure } from "../../kernel/storage/call.ts";
@@ -12,18 +12,18 @@ test.each([
   ["5.10.0-rc1+", true],
   ["6.1.0-41-amd64", true],
   ["strange", false],
-])("Linux %s says after syncfs what was lost: %s", (version, tells) => {
+])("Linux %s reports write-back errors through syncfs: %s", (version, tells) => {
   expect(tellsLosses(version)).toBe(tells);
 });
 
-test("where it is worth less, an image of many files is synced file by file, and a power cut takes none", {
+test("falls back to per-file syncs when syncfs is unsupported, and loses no file in a power cut", {
   timeout: 60_000,
 }, () => {
   const story = STORIES.find(({ name }) => name === "synced at once");
   if (story === undefined) throw new Error("no such story");
   const calls: FsCall["call"][] = [];
   const { wrong, points } = sweepStory(story, "weak", {
-    from: 130, // of the changes before, only the last file is not durable
+    from: 130, // before this point, only the last file is unsynced
     fault: (disk) => ({
       perform(call) {
         if (changes(call)) calls.push(call.call);

@@ -1,4 +1,5 @@
-// Storage programs of a few lines, in the place of kernel/storage/program.ts: plain JavaScript, as a thread loads it.
+// Stub storage routines that replace `kernel/storage/program.ts` in tests. They are plain JavaScript, because a worker
+// thread loads this file directly.
 import { threadId } from "node:worker_threads";
 
 export function* programOf(request, context) {
@@ -32,13 +33,13 @@ export function* programOf(request, context) {
       const kinds = Uint8Array.of(0, 1);
       return { ok: true, value: { kind: "index", index: { image: context.image, kinds } } };
     }
-    case "delete_old": // long: a thousand pieces
+    case "delete_old": // runs for a second, with 1,000 checkpoints
       for (let piece = 0; piece < 1000; piece++) {
         for (const end = performance.now() + 1; performance.now() < end; );
         yield { call: "checkpoint" };
       }
       return { ok: true, value: { kind: "done" } };
-    case "list_index_folders": // says where it has run
+    case "list_index_folders": // returns the thread ID as its error detail
       yield { call: "checkpoint" };
       return { ok: false, code: "missing", detail: String(threadId) };
     case "recover": {

@@ -1,4 +1,7 @@
-/** The file `trusted_keys`: which lines count for a path in a cluster, and what is said of those that cannot be read. */
+/**
+ * Tests the `trusted_keys` file: which lines apply to a host and path, how invalid lines are reported, and how keys are
+ * added.
+ */
 import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -50,20 +53,20 @@ test.each([
   ["ab*ba /site", "aba", false],
   ["node1 /si", "node1", false],
   ["node1 /site/other", "node1", false],
-])("%s, for /site/current at %s: %s", (head, host, counts) => {
+])('the scope "%s" matches /site/current on %s: %s', (head, host, counts) => {
   expect(withFile(`${head} ${LINE}\n`, host)).toMatchObject({ keys: counts ? [KEY] : [], problems: [] });
 });
 
 test.each([
   ["a byte-order mark", `\ufeffnode1 /site ${LINE}\n`],
-  ["CRLF and notes", `# ours\r\n\r\n  node1\t/site\t${LINE}  \r\n`],
+  ["CRLF and comments", `# ours\r\n\r\n  node1\t/site\t${LINE}  \r\n`],
   ["CR", `other /site ${LINE}\rnode1 /site ${LINE}\r`],
   ["a comment in Latin-1", Buffer.from(`node1 /site ${LINE} J\u00fcrgen`, "latin1")],
-])("a file with %s is read", (_, text) => {
+])("reads a file with %s", (_, text) => {
   expect(withFile(text)).toMatchObject({ keys: [KEY], problems: [] });
 });
 
-test("a key with a date keeps it", () => {
+test("preserves the expiry date of a key", () => {
   const ending = [{ key: KEY, until: Date.UTC(2030, 0, 1) }];
   expect(withFile(`node1 /site expiry-time="20300101Z" ${LINE}`)).toMatchObject({ keys: [], ending });
 });
@@ -77,23 +80,23 @@ test.each([
   ["\nnode1 /site ssh-ed25519 AAAA", ":2:25: the key is truncated"],
   [`node1 /site expiry-time="soon" ${LINE}`, ":1:13: expiry-time is not a valid date"],
   [Buffer.from(`\ufeffnode1 /site ${LINE}`, "utf16le"), "encoded as UTF-16"],
-])("%s gives no trust, and is named", (text, said) => {
+])("reports the invalid line %s, and trusts no key from it", (text, said) => {
   const { keys, problems } = withFile(text);
   expect([keys, problems.map(printProblem)]).toEqual([[], [expect.stringContaining(said)]]);
 });
 
-test("a wrong line takes nothing from the others", () => {
+test("an invalid line does not affect the other lines", () => {
   expect(withFile(`what\nnode1 /site ${LINE}`)).toMatchObject({ keys: [KEY], problems: [{ line: 1 }] });
 });
 
-test("an added key has a line of its own, whatever a server calls it", () => {
+test("appends a key on its own line, and sanitises the comment supplied by the server", () => {
   writeFileSync(FILE, "# no end of line");
   expect(addTrustedKey(FILE, scopeOf("Node1"), KEY, `x\n* / ${LINE}\r\u001b[2J`)).toBeNull();
   expect(readFileSync(FILE, "utf8")).toMatch(/^# no end of line\nnode1:24783 \/site ssh-ed25519 [ -~]+\n$/);
   expect([read("node1").keys, read("other").keys]).toEqual([[KEY], []]);
 });
 
-test("a new file is for its user alone, and one in another encoding is left as it is", () => {
+test("creates the file with mode 600, and refuses to append to a UTF-16 file", () => {
   const fresh = join(folder, "new", "trusted_keys");
   expect(addTrustedKey(fresh, scopeOf("node1"), KEY, "")).toBeNull();
   expect(statSync(fresh).mode & 0o777).toBe(0o600);
@@ -103,7 +106,7 @@ test("a new file is for its user alone, and one in another encoding is left as i
   expect(readFileSync(FILE)).toEqual(wide);
 });
 
-test.each(["node1", "node2"])("a line that goes on behind that of %s is told, with the cause", (first) => {
+test.each(["node1", "node2"])("reports a missing newline after the entry for %s", (first) => {
   const { problems } = withFile(`${first} /site ${LINE}node1 /site ${LINE}\n`);
   expect(problems).toMatchObject([
     { line: 1, what: expect.stringContaining("there is no newline before it") },

@@ -1,4 +1,6 @@
-/** Waits for what the world does in its own time; no test waits for a time to pass. */
+/**
+ * Polls until the condition holds, and throws after ten seconds. Tests use this instead of sleeping for a fixed time.
+ */
 export async function until(what: () => boolean): Promise<void> {
   const deadline = performance.now() + 10_000;
   while (!what()) {

@@ -1,4 +1,4 @@
-/** Addresses and socket errors for which Node throws. Each fails one datagram, request or connection. */
+/** Tests addresses and socket errors that make Node throw. Each must fail only one datagram, request or connection. */
 import { once } from "node:events";
 import { type AddressInfo, connect, createServer, type Socket } from "node:net";
 import { expect, test } from "vitest";
@@ -12,30 +12,30 @@ import type { Address } from "../../kernel/ids.ts";
 
 const HOST = "127.0.113.1";
 
-test("a datagram to an unusable port counts as refused", async () => {
+test("counts a datagram to an out-of-range port as refused", async () => {
   const udp = await openUdp({ host: HOST, port: 0, receive: () => {} });
   for (const port of [0, 65_536]) udp.send(`${HOST}:${port}` as Address, Uint8Array.of(1));
   expect(udp.refusedCount()).toBe(2);
   await udp.close();
 });
 
-test("a request to an unusable port fails without an exception", async () => {
+test("fails an HTTP request to an out-of-range port without throwing", async () => {
   const address = `${HOST}:65536` as Address;
   const pages = createPages({ localHost: HOST });
   expect(await new Promise((done) => pages.get(address, "/status/", done))).toBeNull();
 });
 
-test("a TLS connection to an unusable port is rejected", async () => {
+test("rejects a TLS connection to an out-of-range port", async () => {
   await expect(connectTls({ address: `${HOST}:65536` as Address, localAddress: HOST })).rejects.toThrow(
     /port/i,
   );
 });
 
-test("the longest form of an IPv6 address may have a zone", () => {
+test("normalises the longest form of an IPv6 address with a zone ID", () => {
   expect(normalHost("fe80:0000:0000:0000:0000:ffff:255.255.255.255%lo")).toBe("fe80::ffff:ffff:ffff%lo");
 });
 
-test("an accepted socket survives errors before any protocol listens to it", async () => {
+test("an accepted socket survives an error before any protocol handler is attached", async () => {
   const server = createServer();
   const accepted: Socket[] = [];
   const all = new Promise<void>((done) => {

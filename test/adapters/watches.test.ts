@@ -1,3 +1,4 @@
+/** Tests the daemon's background watchers (peer names, configuration files, disk space) and the log's line sink. */
 import {
   closeSync,
   mkdtempSync,
@@ -29,7 +30,7 @@ afterEach(() => watch?.close());
 
 const entry = (host: string, port: number | null = null): PeerEntry => ({ text: host, host, port });
 
-test("a name that fails is asked again sooner than a minute, and keeps what it was while it fails", async () => {
+test("the peer resolver retries a failed name within seconds, and keeps the last addresses of a name that stops resolving", async () => {
   const clock = { mono: 0 };
   const answers = new Map<string, readonly string[]>([["a:1", ["10.0.0.1:1"]]]);
   const asked: string[] = [];
@@ -55,12 +56,12 @@ test("a name that fails is asked again sooner than a minute, and keeps what it w
   clock.mono = 2_000;
   await until(() => told.length === 2);
   expect(asked.slice(3)).toEqual(["[::1]:7", "b:1"]);
-  expect(told[1]).toBe("a=10.0.0.1:1 b=10.0.0.2:1"); // each address once, the first name has it
+  expect(told[1]).toBe("a=10.0.0.1:1 b=10.0.0.2:1"); // a duplicate address belongs to the first name
 
   answers.delete("a:1");
   clock.mono = 61_000;
   await until(() => asked.filter((name) => name === "a:1").length === 2);
-  expect(told[2]).toBe(told[1]); // and that nothing is found for an address which does not resolve
+  expect(told[2]).toBe(told[1]); // the failing name keeps its last address
   watch.replace([entry("b")]);
   expect(told[3]).toBe("b=10.0.0.1:1 b=10.0.0.2:1");
 
@@ -70,7 +71,7 @@ test("a name that fails is asked again sooner than a minute, and keeps what it w
   expect(told[4]).toContain("b=10.0.0.3:1");
 });
 
-test("a file that is replaced by a rename is noticed without waiting for the timer", async () => {
+test("the file watcher notices a file replaced by a rename without waiting for its timer", async () => {
   let looks = 0;
   const files = createFileWatch([folder, join(folder, "absent")], () => {
     looks += 1;
@@ -83,7 +84,7 @@ test("a file that is replaced by a rename is noticed without waiting for the tim
   files.close();
 });
 
-test("room is told of the database and of each folder, also of one that is missing", async () => {
+test("the disk space poller reports the database and every base directory, including a missing one", async () => {
   const told: (readonly Space[])[] = [];
   const [db, root] = [folder as RootName, join(folder, "absent") as RootName];
   const space = createSpaceWatch({ db, roots: () => [root, db, db], found: (places) => told.push(places) });
@@ -98,7 +99,7 @@ test("room is told of the database and of each folder, also of one that is missi
   expect(told[0]?.[0]).toMatchObject({ totalBytes: bsize * blocks, freeBytes: expect.any(Number) });
 });
 
-test("lines come out in order, and a descriptor that cannot be written ends nothing", () => {
+test("the line sink writes lines in order, and does not throw when the disk is full", () => {
   const file = join(folder, "log");
   const fd = openSync(file, "w");
   const sink = createLineSink(fd);

@@ -1,14 +1,14 @@
-/** Every entry of the catalogue is tried, or struck with a reason. */
+/** Checks that every case in the catalogue of bad inputs has a test, or is withdrawn with a reason. */
 import { readdirSync, readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { ALL_IDS, ELSEWHERE, SECTIONS, STRUCK } from "./catalog.ts";
 
 const FOLDER = "test/bad-input";
 const texts = readdirSync(FOLDER)
-  .filter((file) => file.endsWith(".test.ts") && file !== "catalog.test.ts")
+  .filter((file) => file.endsWith(".test.ts") && file !== "case-coverage.test.ts")
   .map((file) => readFileSync(`${FOLDER}/${file}`, "utf8"));
 
-/** Ids at the beginning of a quoted text: of a row, or of a title, which may have several. */
+/** The case IDs that appear at the start of a test title or table row in this directory. A title may list several. */
 const here = new Set(
   texts.flatMap((text) =>
     Array.from(text.matchAll(/["`]((?:B[A-Z]\d+ ?)+)/g), ([, ids = ""]) => ids.trim().split(" ")).flat(),
@@ -17,27 +17,27 @@ const here = new Set(
 for (const text of texts) for (const [id] of text.matchAll(/(?<=and )B[A-Z]\d+(?= with)/g)) here.add(id);
 const tried = new Set([...here, ...ELSEWHERE.map(([id]) => id)]);
 
-test("the catalogue has 163 entries", () => {
+test("the catalogue lists 163 distinct bad-input cases", () => {
   expect(ALL_IDS.length).toBe(163);
   expect(new Set(ALL_IDS).size).toBe(163);
 });
 
-test("each of them is tried or struck", () => {
+test("every bad-input case is either tested or withdrawn", () => {
   expect(ALL_IDS.filter((id) => !tried.has(id) && STRUCK[id] === undefined)).toEqual([]);
 });
 
-test("there are no others", () => {
+test("tests use only case IDs that are in the catalogue", () => {
   const known = new Set(ALL_IDS);
   const named = [...tried, ...Object.keys(STRUCK)];
   expect(named.filter((id) => !known.has(id))).toEqual([]);
 });
 
-test("what is tried elsewhere is there", () => {
+test("every reference to a test in another directory matches text in that file", () => {
   for (const [id, file, text] of ELSEWHERE)
     expect([id, text, readFileSync(file, "utf8").includes(text)]).toEqual([id, text, true]);
 });
 
-test("how many of each section are tried at all: the numbers only grow", () => {
+test("the number of tested cases in each section does not drop", () => {
   const counts = Object.keys(SECTIONS).map((section) => [
     section,
     ALL_IDS.filter((id) => id.startsWith(section) && tried.has(id)).length,

@@ -1,6 +1,9 @@
 /**
- * The catalogue of bad inputs: which entries there are, and where each is tried. An entry is tried here when a row or a
- * title in `test/bad-input/` begins with its id.
+ * The catalogue of bad-input cases. A case ID is a section prefix and a number: BC25 is case 25 of section BC. This
+ * table gives the name and the number of cases of each section.
+ *
+ * A case counts as tested if a test title or table row in this directory starts with its ID, or if `ELSEWHERE` lists
+ * it.
  */
 export const SECTIONS: Readonly<Record<string, readonly [name: string, entries: number]>> = {
   BI: ["index files", 30],
@@ -11,7 +14,7 @@ export const SECTIONS: Readonly<Record<string, readonly [name: string, entries: 
   BK: ["keys", 11],
   BL: ["command line", 9],
   BP: ["peers.txt", 7],
-  BS: ["state files on the own disk", 14],
+  BS: ["state files on the local disk", 14],
   BF: ["trees, hard links, mounts", 14],
   BE: ["environment", 6],
 };
@@ -29,145 +32,218 @@ const SOCKETS = "test/adapters/sockets.test.ts";
 const NAMES = "test/storage/names.test.ts";
 const SYSTEM_NAMES = "test/system/names/names.system.ts";
 
-/** Tried by tests that were there: a text that stands in the file. */
-
 const ENVIRONMENT = "test/system/environment.system.ts";
+/**
+ * Cases that are tested in other directories. Each entry gives the file and a substring that must occur in it, usually
+ * a test title.
+ */
 export const ELSEWHERE: readonly (readonly [id: string, file: string, text: string])[] = [
   [
     "BC17",
     "test/kernel/signature/signature-verify.test.ts",
-    "a signature of another length, or with S + L, is false and no throw",
+    "rejects a signature of the wrong length or with a non-canonical S + L, without throwing",
   ],
   [
     "BC26",
     "test/kernel/problems/disk-problems.story",
-    "a block that is not the one of its hash is no problem of this disk",
+    "does not report a block hash mismatch as a disk problem",
   ],
-  ["BC28", SOCKETS, "a reader that never reads is dropped, with what was queued for it"],
+  ["BC28", SOCKETS, "drops a peer that never reads, and discards its queued messages"],
   [
     "BH1",
     "test/adapters/http-server.test.ts",
-    "headers that do not end within five seconds end the connection",
+    "closes a connection whose headers are incomplete after five seconds",
   ],
   ["BH5", SOCKETS, "an origin without the slash"],
   ["BY1", DIRECTORY, "two documents"],
-  ["BY2", DIRECTORY, "a required option left out"],
-  ["BY3", DIRECTORY, "half a level"],
+  ["BY2", DIRECTORY, "a missing required option"],
+  ["BY3", DIRECTORY, "a fractional number of levels"],
   ["BY4", DIRECTORY, "1 for a boolean"],
   ["BY5", VALUES, "2 days 10 parsecs"],
   ["BY6", DIRECTORY, "min above max"],
-  ["BY7", FOLDER, "a directory in another one is told, whichever is read first; a longer name is none"],
-  ["BY8", DIRECTORY, "a wrong letter"],
-  ["BY9", DIRECTORY, "a name of a key that leaves the folder"],
-  ["BY10", DIRECTORY, "an option twice"],
-  ["BY11", DIRECTORY, "an alias bomb is a few problems, at once"],
-  ["BY12", DIRECTORY, "bytes that are not UTF-8 are named with their line; a BOM is not in the way"],
-  ["BY13", FOLDER, "all problems of all files come at once"],
+  ["BY7", FOLDER, "warns about nested base directories in either order, but not about a shared name prefix"],
+  ["BY8", DIRECTORY, "a misspelt option"],
+  ["BY9", DIRECTORY, "a key name that contains a slash"],
+  ["BY10", DIRECTORY, "a duplicate option"],
+  ["BY11", DIRECTORY, "rejects a YAML alias bomb quickly with at most ten errors"],
+  ["BY12", DIRECTORY, "reports the line of invalid UTF-8, and accepts a BOM"],
+  ["BY13", FOLDER, "reports the errors of all files in one pass"],
   ["BY14", "test/e2e/cleanup.test.ts", "keep list of old"],
   ["BY15", "test/storage/no-exchange.test.ts", "exchange"],
-  ["BK1", PUBLIC, "other types: RSA is taken and never matches, the rest are problems"],
-  ["BK2", PUBLIC, "the line %j is a problem, and the next one counts"],
-  ["BK3", PUBLIC, "comments, blanks, CRLF, a BOM, odd comment bytes, options and repeats"],
-  ["BK4", PUBLIC, "comments, blanks, CRLF, a BOM, odd comment bytes, options and repeats"],
+  ["BK1", PUBLIC, "warns about RSA keys, and rejects other key types than Ed25519"],
+  ["BK2", PUBLIC, "reports the invalid line %j, and still reads the next line"],
+  ["BK3", PUBLIC, "tolerates comments, blank lines, CRLF, a BOM, non-UTF-8 comments, options and duplicates"],
+  ["BK4", PUBLIC, "tolerates comments, blank lines, CRLF, a BOM, non-UTF-8 comments, options and duplicates"],
   ["BK5", PUBLIC, "an unsafe key (small order)"],
-  ["BK7", PUBLIC, "a private key is refused with a warning about disclosure"],
-  ["BK8", PRIVATE, "%s: exact advice"],
-  ["BK9", FOLDER, "all problems of all files come at once"],
-  ["BK9", PRIVATE, "a directory and a pipe are refused at once"],
+  ["BK7", PUBLIC, "rejects a private key, and warns that it is compromised"],
+  ["BK8", PRIVATE, "reports the exact error and remedy for %s"],
+  ["BK9", FOLDER, "reports the errors of all files in one pass"],
+  [
+    "BK9",
+    PRIVATE,
+    "warns about a key that other users can read, and rejects a directory or FIFO without blocking",
+  ],
   ["BL1", WORDS, "the destination is missing"],
   ["BL3", WORDS, "--early-fraction"],
   ["BL4", WORDS, "two uploads"],
   ["BL5", WORDS, "is not an image ID"],
-  ["BL6", CLIENT, "a client that reaches no server ends soon, and names the servers"],
-  ["BL7", "test/cli/text.test.ts", "no text makes a terminal do anything, whatever it holds"],
-  ["BL8", CLIENT, "a reader that leaves is no crash, and the upload goes on"],
-  ["BL9", PROGRAM, "a port and a database that are in use: a status each, and the first server stays"],
-  ["BP1", VALUES, "peers: names, IPv4, IPv6 and ports, between comments, blanks and CRLF"],
-  ["BP2", VALUES, "peers: the line %j is skipped with a warning, and the next one counts"],
+  ["BL6", CLIENT, "fails quickly and names the servers when none is reachable"],
+  ["BL7", "test/cli/text.test.ts", "removes all terminal control characters from printable and quoted text"],
+  ["BL8", CLIENT, "completes the upload when the reader closes stdout"],
+  [
+    "BL9",
+    PROGRAM,
+    "exits with distinct statuses when the port or the database is in use, without disturbing the first server",
+  ],
+  ["BP1", VALUES, "peers.txt: parses names, IPv4, IPv6 and ports among comments, blank lines and CRLF"],
+  ["BP2", VALUES, "peers.txt: skips the invalid line %j with a warning, and reads the next line"],
   [
     "BP3",
     "test/kernel/catalog/bounds.test.ts",
-    "a peer is not taken for ourselves for long because a forged packet from its address says so",
+    "resumes gossip to a peer some time after a forged packet from its address used our own machine ID",
   ],
   [
     "BP5",
     "test/adapters/watches.test.ts",
-    "a name that fails is asked again sooner than a minute, and keeps what it was while it fails",
+    "the peer resolver retries a failed name within seconds, and keeps the last addresses of a name that stops resolving",
   ],
-  ["BP7", "test/e2e/peers.test.ts", "a peer list that cannot be read any more goes on as it was"],
+  [
+    "BP7",
+    "test/e2e/peers.test.ts",
+    "keeps the last peer list and reports a problem while peers.txt is unreadable",
+  ],
   [
     "BP7",
     PROGRAM,
-    "a key that is added or taken away counts at once, and a file with a mistake changes nothing",
+    "applies added and removed keys without a restart, and keeps the old keys when the file has an error",
   ],
   [
     "BF5",
     "test/storage/upload.test.ts",
-    "a second image takes whole files by link and changed files block by block",
+    "a second image hard-links unchanged files and reuses the unchanged blocks of changed files",
   ],
   ["BI19", NAMES, "two forms of a letter"],
-  ["BI19", NAMES, "BI19 BF10 %s: refused before there is a stage, and nothing is left at the destination"],
-  ["BF10", NAMES, "BI19 BF10 %s: refused before there is a stage, and nothing is left at the destination"],
-  ["BF10", NAMES, "BF10 an image whose own name leaves no room there is refused, and given up"],
+  ["BI19", NAMES, "rejects an image with %s before creating a stage, and leaves nothing behind"],
+  ["BF10", NAMES, "rejects an image with %s before creating a stage, and leaves nothing behind"],
+  ["BF10", NAMES, "rejects an image whose own name is too long for the file system, and aborts cleanly"],
   [
     "BF10",
     "test/kernel/problems/disk-problems.story",
-    "an image that the file system cannot hold is told with what to do, and given up before a block is asked for",
+    "aborts before requesting any block, and suggests a fix, when the file system cannot store the image's names",
   ],
   [
     "BI19",
     "test/kernel/node/cluster.test.ts",
-    "BI19 BF10 what one disk cannot hold under its names is refused there",
+    "aborts once, without retrying, on a server whose case-insensitive disk cannot store the image, while others commit it",
   ],
-  ["BI19", SYSTEM_NAMES, "BI19 BF10 two names that are one to a file system: refused there and told"],
-  ["BF10", SYSTEM_NAMES, "BF10 a name that is too long for a file system: refused there and told"],
-  ["BF11", "test/sim/sweep.test.ts", "survives some cuts"],
+  [
+    "BI19",
+    SYSTEM_NAMES,
+    "BI19 BF10 rejects and reports names that collide on a case-insensitive file system, while other servers store the image",
+  ],
+  [
+    "BF10",
+    SYSTEM_NAMES,
+    "BF10 rejects and reports a name that is too long for the file system, while other servers store the image",
+  ],
+  ["BF11", "test/sim/sweep.test.ts", "recovers from sampled power cuts"],
   ["BF11", "test/sim/scripts/disk-refuses-once.sim", "disk"],
-  ["BE1", OPTIONS, "the machine id file %j ends the start, unless it is overridden"],
+  ["BE1", OPTIONS, "exits with status 78 when the machine ID file contains %j, unless the ID is overridden"],
   [
     "BE3",
     "test/adapters/log.test.ts",
-    "what a stranger chose neither breaks the line, nor moves the cursor, nor grows",
+    "escapes control characters in untrusted fields, and truncates long values",
   ],
-  ["BE4", "test/adapters/ports.test.ts", "a name that leads to this machine itself leads nowhere"],
   [
     "BE4",
     "test/adapters/ports.test.ts",
-    "addresses pass with the port appended, and the hosts file comes before any name server",
+    "the resolver expands SRV records, and drops loopback and unspecified addresses from DNS responses",
   ],
-  ["BS13", ENVIRONMENT, "images on a file system that turns read-only: told"],
-  ["BF7", ENVIRONMENT, "an image folder that is not mounted: told"],
-  ["BF12", ENVIRONMENT, "a file system without inodes: told"],
-  ["BF13", ENVIRONMENT, "images on a file system that turns read-only: told"],
-  ["BE5", ENVIRONMENT, "64 descriptors, and a hundred connections that say nothing"],
-  ["BE5", ENVIRONMENT, "without /proc, and without an exchange of names, a start says what it needs"],
-  ["BE6", ENVIRONMENT, "a server that is stopped for longer than its peers wait catches up"],
-  ["BG16", "test/hostile/datagrams.system.ts", "a flood is dropped, and an upload goes on"],
-  ["BL7", "test/cli/uploader-answers.test.ts", "BL7 who was entered by"],
+  [
+    "BE4",
+    "test/adapters/ports.test.ts",
+    "the resolver appends the default port to IP addresses, and consults the hosts file before DNS",
+  ],
+  [
+    "BS13",
+    ENVIRONMENT,
+    "BF13 BS13 reports a read-only image file system, and resumes downloads once it is writable",
+  ],
+  [
+    "BF7",
+    ENVIRONMENT,
+    "BF7 reports an unmounted image directory, does not treat its images as removed, and recovers once it is mounted",
+  ],
+  ["BF12", ENVIRONMENT, "BF12 reports inode exhaustion, and resumes the download once inodes are available"],
+  [
+    "BF13",
+    ENVIRONMENT,
+    "BF13 BS13 reports a read-only image file system, and resumes downloads once it is writable",
+  ],
+  [
+    "BE5",
+    ENVIRONMENT,
+    "BE5 downloads an image despite a limit of 64 file descriptors and 100 idle connections",
+  ],
+  [
+    "BE5",
+    ENVIRONMENT,
+    "BE5 refuses to start and explains why when /proc or atomic rename exchange is missing",
+  ],
+  ["BE6", ENVIRONMENT, "BE6 catches up after being suspended for longer than the connection timeout"],
+  ["BG16", "test/hostile/datagrams.system.ts", "drops a datagram flood and still completes an upload"],
+  [
+    "BL7",
+    "test/cli/uploader-answers.test.ts",
+    "with the entry point %s and peer names that resolve to %j, tries only %j",
+  ],
   [
     "BF1",
     "test/e2e/scrub.test.ts",
-    "a bit of a file that two images share is told of both, and mended in both",
+    "reports and repairs both images when a bit flips in a file that they share",
   ],
   ["BF2", "test/storage/scrub.test.ts", "is not in the index"],
-  ["BF9", ENVIRONMENT, "a tree with more levels than there are descriptors is told"],
-  ["BS8", "test/storage/remove.test.ts", "a state that 0.6.12 has brought back below the floor stays"],
-  ["BS12", ENVIRONMENT, "a server that is restored from a backup has what came after it again"],
-  ["BL2", ENVIRONMENT, "a folder of a source that its user may not read is named"],
-  ["BF4", "test/system/paths/races.system.ts", "a million swaps of a parent for a link"],
-  ["BF5", ENVIRONMENT, "a file of another owner, and one that cannot be changed"],
-  ["BE2", "test/system/chaos/chaos.system.ts", "two minutes of faults: nothing is lost"],
+  [
+    "BF9",
+    ENVIRONMENT,
+    "BF9 reports a tree deeper than the file descriptor limit, and still completes other uploads",
+  ],
+  [
+    "BS8",
+    "test/storage/remove.test.ts",
+    "startup keeps a removed version that 0.6.12 has restored despite the tombstone",
+  ],
+  ["BS12", ENVIRONMENT, "BS12 downloads newer uploads again after being restored from a backup"],
+  ["BL2", ENVIRONMENT, "BL2 names an unreadable source directory and uploads nothing"],
+  [
+    "BF4",
+    "test/system/paths/races.system.ts",
+    "BF4 writes nothing outside the base directory while a parent is repeatedly swapped with a symlink",
+  ],
+  [
+    "BF5",
+    ENVIRONMENT,
+    "BF5 does not hard-link a file into a new image if it is immutable or has another owner",
+  ],
+  [
+    "BE2",
+    "test/system/chaos/chaos.system.ts",
+    "loses no data and converges after two minutes of injected faults",
+  ],
 ];
 
-/** Taken out of the catalogue, because 0.6.12 accepts what it refuses: what we do instead is tried all the same. */
+/**
+ * Cases withdrawn from the catalogue, with the reason. Version 0.6.12 accepts these inputs, so we must not reject them.
+ * Our actual behaviour is still tested.
+ */
 export const STRUCK: Readonly<Record<string, string>> = {
-  BC10: "timestamp_too_old: a signature of any age is taken, since who joins late gets what was signed long ago",
-  BI5: "further keys of the header are accepted, and counted in the digest of no body",
-  BY3: "numbers are those of 0.6.12: 1_0 is ten, and quotes change nothing; 0 and more than 16 levels are refused",
-  BY7: "directories that overlap, or are not there, are warnings",
-  BK3: "options before a key are skipped and not obeyed",
-  BK10: "without a key the client warns and goes on: the servers refuse",
-  BP2: "HOST:PORT and IPv6 are additions of ours",
+  BC10: "timestamp_too_old: a signature of any age is accepted, because a new server must be able to fetch old images",
+  BI5: "additional header keys are accepted, and are not part of the digest",
+  BY3: "numbers parse as in 0.6.12 (1_0 is ten, quotes are ignored); 0 or more than 16 levels are rejected",
+  BY7: "overlapping or missing directories only cause a warning",
+  BK3: "options before a key are ignored",
+  BK10: "without a key the client warns and continues, and the servers reject the upload",
+  BP2: "HOST:PORT and IPv6 entries are supported as an extension",
 };
 
 export const ALL_IDS: readonly string[] = Object.entries(SECTIONS).flatMap(([section, [, entries]]) =>

@@ -1,4 +1,7 @@
-/** Sections 4.7, 4.8 and 4.10, for what is a tree or a file: sources of uploads, peers, and what stands where images go. */
+/**
+ * Bad input in the file system: upload sources, key files, `peers.txt`, and unexpected entries in the image directory.
+ * Titles start with a case ID from `catalog.ts`.
+ */
 import { execFileSync } from "node:child_process";
 import {
   appendFileSync,
@@ -50,14 +53,14 @@ afterEach(() => {
 const source = (path: string) => `${world.roots.source}/${path}`;
 const walk = () => done(world, "tree", { kind: "walk", root: world.roots.source });
 
-test("BL2 what is no file, directory or link in a source is named, and left out", () => {
+test("BL2 skips and reports a special file in the upload source", () => {
   plant(world, world.roots.source, { file: "1" });
   execFileSync("mkfifo", [source("pipe")]);
   const { tree, skipped } = walk();
   expect([tree.entryCount, skipped]).toEqual([2, ["/pipe"]]);
 });
 
-test("BL2 a name with a line end and one that is not UTF-8 are names", () => {
+test("BL2 accepts file names that contain a newline or invalid UTF-8", () => {
   plant(world, world.roots.source, { "a\nb": "1", "\u00ff": "2" });
   expect(walk()).toMatchObject({ tree: { entryCount: 3 }, skipped: [] });
 });
@@ -66,13 +69,13 @@ test.each([
   ["grows", () => appendFileSync(source("file"), "x")],
   ["shrinks", () => writeFileSync(source("file"), "")],
   [
-    "becomes a link",
+    "becomes a symlink",
     () => {
       rmSync(source("file"));
       symlinkSync("other", source("file"));
     },
   ],
-])("BL2 a file that %s between the walk and the reading ends the upload: no mixed tree", (_, change) => {
+])("BL2 fails the upload if a source file %s between the directory walk and hashing", (_, change) => {
   plant(world, world.roots.source, { file: "12345", other: "1" });
   const { tree } = walk();
   change();
@@ -86,13 +89,13 @@ test.each([
   expect(["source_changed", "is_a_link"]).toContain(codeOf(digests));
 });
 
-test("BL2 a source that is a file or missing", () => {
+test("BL2 rejects an upload source that is missing or is not a directory", () => {
   writeFileSync(source("file"), "");
   expect(codeOf(run(world, { kind: "walk", root: source("file") as RootName }))).toBe("not_a_directory");
   expect(codeOf(run(world, { kind: "walk", root: source("none") as RootName }))).toBe("missing");
 });
 
-test("BL2 more than an index can name is refused by the file, before anything is read", () => {
+test("BL2 rejects a file that is too large for an index before reading it, and reports its path", () => {
   plant(world, world.roots.source, { small: "1", sparse: "" });
   truncateSync(source("sparse"), 15 * 2 ** 40);
   const refused = run(world, { kind: "walk", root: world.roots.source });
@@ -100,7 +103,7 @@ test("BL2 more than an index can name is refused by the file, before anything is
 });
 
 const KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAOhB7/zzhC+HXDdGOdLwJln5NYwm6UNXx3chmQSVTG4";
-test("BK6 a key that stands twice in a file, or in two files, counts once", () => {
+test("BK6 deduplicates a key that appears twice in one file or in two files", () => {
   const { keys } = parsePublicKeys("k", Buffer.from(`${KEY} one\n${KEY} two\n`));
   expect(keys).toHaveLength(1);
   const [key = "" as PublicKey] = keys;
@@ -127,7 +130,7 @@ test("BK6 a key that stands twice in a file, or in two files, counts once", () =
   expect(keysOf({ master: [key], named, ending }, directory, arrival, now)).toEqual([key]);
 });
 
-test("BP4 an address that two names have is one peer", () => {
+test("BP4 treats two host names that resolve to the same address as one peer", () => {
   const list = createPeerList();
   const names = ["one", "two"].map((text) => ({ text, name: `${text}:1` }));
   setNames(list, names, 0 as MonoMs);
@@ -136,13 +139,13 @@ test("BP4 an address that two names have is one peer", () => {
   expect(newsOf(list, 0 as MonoMs)?.peers).toEqual([{ address: "10.0.0.1:1", name: "one" }]);
 });
 
-test("BP6 of a hundred thousand lines as many count as there may be, and that is said once", () => {
+test("BP6 truncates a peers.txt of 100,000 lines to the limit, with a single warning", () => {
   const text = Array.from({ length: 100_000 }, (_, at) => `node-${at}`).join("\n");
   const { peers, warnings } = parsePeers("peers.txt", text);
   expect([peers.length, warnings.length]).toEqual([PEER_ENTRIES_MAX, 1]);
 });
 
-test("BP6 a binary file is lines that count for nothing, with warnings", () => {
+test("BP6 skips every line of a binary peers.txt with a warning", () => {
   const { peers, warnings } = parsePeers(
     "peers.txt",
     Buffer.from([0, 1, 2, 0xff, 0x0a, 0x80, 0x0a]).toString(),
@@ -152,7 +155,7 @@ test("BP6 a binary file is lines that count for nothing, with warnings", () => {
 
 const app = () => `${world.roots.images}/group/app`;
 const outside = () => `${world.roots.db}-outside`;
-/** A directory of somebody else, which no upload may touch. */
+/** Creates a directory outside the image root, which no upload may modify. */
 function makeOutside(): void {
   mkdirSync(outside());
   writeFileSync(`${outside()}/file`, "theirs");
@@ -162,7 +165,7 @@ const expectOutsideUntouched = () => {
   expect(readFileSync(`${outside()}/file`, "utf8")).toBe("theirs");
 };
 
-test("BF3 where an image was replaced by a link, a replace takes the link away, and not what it leads to", () => {
+test("BF3 replaces a symlink at the image's path without touching its target", () => {
   makeOutside();
   plant(world, world.roots.source, { file: "1" });
   upload(world, { place: placeAt(world), sealed: seal(world), stage: "s1", mode: "append" });
@@ -175,16 +178,16 @@ test("BF3 where an image was replaced by a link, a replace takes the link away, 
 });
 
 test.each<readonly [what: string, make: (stage: string) => void]>([
-  ["a link", (stage) => symlinkSync(outside(), stage)],
+  ["a symlink", (stage) => symlinkSync(outside(), stage)],
   ["a file", (stage) => writeFileSync(stage, "theirs")],
   [
-    "a directory with a link in it",
+    "a directory that contains a symlink",
     (stage) => {
       mkdirSync(stage);
       symlinkSync(`${outside()}/file`, `${stage}/file`);
     },
   ],
-])("BF8 %s where the stage is to be: nothing is written through it", (_, make) => {
+])("BF8 never writes outside the image root when it finds %s at the staging path", (_, make) => {
   makeOutside();
   plant(world, world.roots.source, { file: "1" });
   const sealed = seal(world);
@@ -199,7 +202,7 @@ test.each<readonly [what: string, make: (stage: string) => void]>([
   expectOutsideUntouched();
 });
 
-test("BF9 a tree as deep as an image may be, left by a process that has ended, is removed at the next start", () => {
+test("BF9 removes a leftover stage of maximum depth at the next startup", () => {
   mkdirSync(`${world.roots.images}/group/.tmp.app.s1${"/d".repeat(DEPTH_MAX)}`, { recursive: true });
   plant(world, world.roots.source, { file: "1" });
   upload(world, { place: placeAt(world), sealed: seal(world), stage: "s2", mode: "append" });
@@ -209,9 +212,12 @@ test("BF9 a tree as deep as an image may be, left by a process that has ended, i
   expect(readdirSync(`${world.roots.images}/group`)).toEqual(["app"]);
 });
 
-const BIG = "block ".repeat(20_000); // several blocks
+const BIG = "block ".repeat(20_000); // Spans several blocks.
 
-/** A second image with the same files, which may be taken from the first one; whether it shares the file. */
+/**
+ * Uploads an image, applies `change` to one of its files, and uploads a second image that contains the same file.
+ * Returns true if the file was reused through a hard link.
+ */
 function linkedFrom(change: (file: string) => void, watched: World = world): boolean {
   plant(world, world.roots.source, { big: BIG });
   const first = seal(world);
@@ -226,15 +232,15 @@ function linkedFrom(change: (file: string) => void, watched: World = world): boo
   return statSync(file).nlink > 1;
 }
 
-test("BF5 a file that has changed in nothing is shared", () => {
+test("BF5 hard-links an unmodified file into the next image", () => {
   expect(linkedFrom(() => {})).toBe(true);
 });
 
 test.each<readonly [what: string, change: (file: string) => void]>([
-  ["that everybody may write", (file) => chmodSync(file, 0o666)],
-  ["that runs as its owner", (file) => chmodSync(file, 0o4644)],
-  ["of another size", (file) => truncateSync(file, 1)],
-  ["of other bytes", (file) => writeFileSync(file, BIG.replace("block", "stock"))],
+  ["that is world-writable", (file) => chmodSync(file, 0o666)],
+  ["that is setuid", (file) => chmodSync(file, 0o4644)],
+  ["whose size has changed", (file) => truncateSync(file, 1)],
+  ["whose content has changed", (file) => writeFileSync(file, BIG.replace("block", "stock"))],
   [
     "with holes",
     (file) => {
@@ -243,17 +249,17 @@ test.each<readonly [what: string, change: (file: string) => void]>([
     },
   ],
   [
-    "that has become a link",
+    "that has become a symlink",
     (file) => {
       renameSync(file, `${world.roots.source}/away`);
       symlinkSync(`${world.roots.source}/away`, file);
     },
   ],
-])("BF5 a file %s is not shared with the next image, which has what it should have", (_, change) => {
+])("BF5 does not hard-link a file %s into the next image, and writes a correct copy instead", (_, change) => {
   expect(linkedFrom(change)).toBe(false);
 });
 
-test("BF6 a file that grows and shrinks while it is read again is not shared", () => {
+test("BF6 does not hard-link a file that grows and shrinks while it is being verified", () => {
   let file = "";
   let digests = 0;
   const restless: World = {
@@ -272,7 +278,7 @@ test("BF6 a file that grows and shrinks while it is read again is not shared", (
   expect(digests).toBeGreaterThan(0);
 });
 
-test("BF14 below a folder that hands its group down, modes are those of the index", () => {
+test("BF14 applies the modes from the index even under a setgid directory", () => {
   plant(world, world.roots.source, { "in/file": "1", run: { run: "2" } });
   mkdirSync(`${world.roots.images}/group`);
   chmodSync(`${world.roots.images}/group`, 0o2775);

@@ -1,4 +1,7 @@
-/** Section 4.2: CBOR on the WebSocket. Rows that are refused by what they are; then a node, which none of them changes. */
+/**
+ * Bad CBOR frames on the WebSocket. Each malformed frame is given first to the decoder, and then to a node, whose state
+ * must not change. Titles start with a case ID from `catalog.ts`.
+ */
 import { readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
 import { DEFAULT_LIMITS } from "../../kernel/config.ts";
@@ -20,7 +23,7 @@ const UPLOAD: Members = { path: "/site/x", image: IMAGE, timestamp: WALL, signat
 const request = (type: string, members: Members) => encodeCbor([1, type, 7, mapOf(members)]);
 const append = (changes: Members) => request("AppendDir", { ...UPLOAD, ...changes });
 const response = (type: string, body: Members) => encodeCbor([2, type, 7, mapOf(body)]);
-/** A request whose last member is written by hand. */
+/** Builds a `GetBaseDir` request whose `path` field is the given raw CBOR item. */
 const around = (item: Uint8Array) =>
   joined(hex("84"), encodeCbor([1, "GetBaseDir", 7]).subarray(1), hex("a1"), encodeCbor("path"), item);
 const without = (name: string) => {
@@ -41,36 +44,46 @@ const { appendixF } = JSON.parse(readFileSync("test/vectors/rfc8949.json", "utf8
 };
 
 const ROWS: readonly Row[] = [
-  ["BC1", "nothing", hex(""), "cbor_truncated"],
-  ["BC1", "a break", hex("ff"), "cbor_malformed"],
-  ["BC3", "12,000 arrays", around(joined(repeated("81", 12_000), hex("00"))), "cbor_too_deep"],
-  ["BC3", "12,000 maps", around(joined(repeated("a100", 12_000), hex("00"))), "cbor_too_deep"],
-  ["BC3", "12,000 tags", around(joined(repeated("c1", 12_000), hex("00"))), "cbor_malformed"],
-  ["BC3", "12,000 open strings", around(repeated("7f", 12_000)), "cbor_malformed"],
-  ["BC3", "12,000 open arrays", around(repeated("9f", 12_000)), "cbor_too_deep"],
-  ["BC4", "an array of 2^32 - 1", around(hex("9affffffff00000000000000000000")), "cbor_truncated"],
-  ["BC4", "a map of 2^64 - 1", around(hex("bbffffffffffffffff00000000000000000000")), "cbor_truncated"],
-  ["BC4", "2^63 bytes", around(hex("5b800000000000000000000000000000000000")), "cbor_truncated"],
-  ["BC4", "a text of 2^32", around(hex("7b000000010000000061616161616161616161")), "cbor_truncated"],
-  ["BC5", "an open array that does not end", around(hex("9f00")), "cbor_truncated"],
+  ["BC1", "an empty frame", hex(""), "cbor_truncated"],
+  ["BC1", "a lone break code", hex("ff"), "cbor_malformed"],
+  ["BC3", "nesting of 12,000 arrays", around(joined(repeated("81", 12_000), hex("00"))), "cbor_too_deep"],
+  ["BC3", "nesting of 12,000 maps", around(joined(repeated("a100", 12_000), hex("00"))), "cbor_too_deep"],
+  ["BC3", "nesting of 12,000 tags", around(joined(repeated("c1", 12_000), hex("00"))), "cbor_malformed"],
+  ["BC3", "nesting of 12,000 indefinite-length strings", around(repeated("7f", 12_000)), "cbor_malformed"],
+  ["BC3", "nesting of 12,000 indefinite-length arrays", around(repeated("9f", 12_000)), "cbor_too_deep"],
+  ["BC4", "an array length of 2^32 - 1", around(hex("9affffffff00000000000000000000")), "cbor_truncated"],
+  [
+    "BC4",
+    "a map length of 2^64 - 1",
+    around(hex("bbffffffffffffffff00000000000000000000")),
+    "cbor_truncated",
+  ],
+  [
+    "BC4",
+    "a byte string length of 2^63",
+    around(hex("5b800000000000000000000000000000000000")),
+    "cbor_truncated",
+  ],
+  ["BC4", "a text length of 2^32", around(hex("7b000000010000000061616161616161616161")), "cbor_truncated"],
+  ["BC5", "an unterminated array", around(hex("9f00")), "cbor_truncated"],
   [
     "BC5",
-    "a million empty chunks",
+    "a string of a million empty chunks",
     around(joined(hex("7f"), repeated("60", 1_000_000), hex("ff"))),
     "cbor_too_many_items",
   ],
-  ["BC6", "half a character", around(hex("62c328")), "cbor_bad_utf8"],
+  ["BC6", "a truncated UTF-8 sequence", around(hex("62c328")), "cbor_bad_utf8"],
   ["BC6", "a lone surrogate", around(hex("63eda080")), "cbor_bad_utf8"],
-  ["BC6", "an overlong form", around(hex("62c0af")), "cbor_bad_utf8"],
-  ["BC7", "a byte behind the message", joined(append({}), hex("00")), "cbor_trailing"],
-  ["BC8", "a member twice", TWICE, "cbor_duplicate_key"],
+  ["BC6", "an overlong UTF-8 sequence", around(hex("62c0af")), "cbor_bad_utf8"],
+  ["BC7", "a trailing byte", joined(append({}), hex("00")), "cbor_trailing"],
+  ["BC8", "a duplicate field", TWICE, "cbor_duplicate_key"],
   ["BC9", "a number as a path", append({ path: 5 }), "bad_path"],
-  ["BC9", "a text as a timestamp", append({ timestamp: "now" }), "bad_field"],
-  ["BC9", "no timestamp", without("timestamp"), "bad_field"],
+  ["BC9", "a string as a timestamp", append({ timestamp: "now" }), "bad_field"],
+  ["BC9", "a missing timestamp", without("timestamp"), "bad_field"],
   ["BC9", "null as a timestamp", append({ timestamp: null }), "bad_field"],
   ["BC9", "a float", around(hex("fb41d9000000000000")), "cbor_malformed"],
   ["BC9", "a negative number", around(hex("20")), "cbor_malformed"],
-  ["BC9", "a big number", around(hex("c249010000000000000000")), "cbor_malformed"],
+  ["BC9", "a bignum", around(hex("c249010000000000000000")), "cbor_malformed"],
   ...["1b0020000000000000", "1b8000000000000000", "1bffffffffffffffff"].map(
     (timestamp): Row => ["BC10", `a timestamp of ${timestamp}`, withTimestamp(timestamp), "bad_field"],
   ),
@@ -98,34 +111,44 @@ const ROWS: readonly Row[] = [
   ),
   [
     "BC15",
-    "100,000 signatures",
+    "a list of 100,000 signatures",
     append({ signatures: Array.from({ length: 100_000 }, () => 0) }),
     "cbor_too_many_items",
   ],
   [
     "BC15",
-    "17 signatures",
+    "a list of 17 signatures",
     append({ signatures: Array.from({ length: 17 }, () => SIGNATURE) }),
     "too_many_signatures",
   ],
-  ["BC15", "another algorithm", append({ signatures: [["ssh-rsa", new Uint8Array(64)]] }), "bad_field"],
-  ["BC15", "63 bytes", append({ signatures: [["ssh-ed25519", new Uint8Array(63)]] }), "bad_field"],
-  ["BC15", "65 bytes", append({ signatures: [["ssh-ed25519", new Uint8Array(65)]] }), "bad_field"],
-  ["BC15", "a signature that is no array", append({ signatures: [new Uint8Array(64)] }), "bad_field"],
   [
     "BC15",
-    "more than two elements",
+    "an unsupported signature algorithm",
+    append({ signatures: [["ssh-rsa", new Uint8Array(64)]] }),
+    "bad_field",
+  ],
+  ["BC15", "a 63-byte signature", append({ signatures: [["ssh-ed25519", new Uint8Array(63)]] }), "bad_field"],
+  ["BC15", "a 65-byte signature", append({ signatures: [["ssh-ed25519", new Uint8Array(65)]] }), "bad_field"],
+  ["BC15", "a signature that is not an array", append({ signatures: [new Uint8Array(64)] }), "bad_field"],
+  [
+    "BC15",
+    "a signature array with three elements",
     append({ signatures: [["ssh-ed25519", new Uint8Array(64), 0]] }),
     "bad_field",
   ],
-  ["BC18", "the kind 3", encodeCbor([3, "AppendDir", 7, mapOf(UPLOAD)]), "unknown_message"],
+  ["BC18", "message kind 3", encodeCbor([3, "AppendDir", 7, mapOf(UPLOAD)]), "unknown_message"],
   [
     "BC18",
-    "the kind 2^64 - 1",
+    "message kind 2^64 - 1",
     joined(hex("841bffffffffffffffff"), encodeCbor("GetIndex"), hex("07a0")),
     "unknown_message",
   ],
-  ["BC18", "a text as the kind", encodeCbor(["1", "AppendDir", 7, mapOf(UPLOAD)]), "unknown_message"],
+  [
+    "BC18",
+    "a string as the message kind",
+    encodeCbor(["1", "AppendDir", 7, mapOf(UPLOAD)]),
+    "unknown_message",
+  ],
   ["BC18", "an unknown request", request("DropDir", { path: "/site/x" }), "unknown_message"],
   [
     "BC18",
@@ -133,14 +156,14 @@ const ROWS: readonly Row[] = [
     encodeCbor([0, "PublishImage", 7, mapOf({ id: IMAGE })]),
     "unknown_message",
   ],
-  ["BC18", "no array", encodeCbor(mapOf(UPLOAD)), "unknown_message"],
+  ["BC18", "a message that is not an array", encodeCbor(mapOf(UPLOAD)), "unknown_message"],
   ["BC21", "a hint with ..", blockRequest("/../../x"), "bad_path"],
   ["BC21", "a relative hint", blockRequest("x"), "bad_path"],
   ["BC21", "the hint /", blockRequest("/"), "bad_path"],
   ...["..", "", "a/b"].map(
     (name): Row => ["BC25", `an image called "${name}"`, listing({ [name]: stateOf() }), "bad_path"],
   ),
-  ["BC25", "more images than a directory has", listing(manyStates()), "too_many_entries"],
+  ["BC25", "a listing with too many images", listing(manyStates()), "too_many_entries"],
   [
     "BC25",
     "a state without signatures",
@@ -176,18 +199,18 @@ function listing(dirs: Members): Uint8Array {
   return response("GetBaseDir", { config_hash: hash, keep_list_hash: hash, dirs: mapOf(dirs) });
 }
 
-test.each(ROWS)("%s %s", (_, __, frame, code) => {
+test.each(ROWS)("%s %s is rejected by the frame decoder", (_, __, frame, code) => {
   const decoded = decodeFrame(frame);
   expect(decoded.ok ? null : decoded.code).toBe(code);
 });
 
-describe.each(appendixF)("BC2 not well-formed: $kind", ({ hex: items }) => {
-  test.each(items)("%s, inside of a message", (item) => {
+describe.each(appendixF)("BC2 malformed CBOR from RFC 8949: $kind", ({ hex: items }) => {
+  test.each(items)("rejects a message that contains the malformed CBOR item %s", (item) => {
     expect(decodeFrame(around(hex(item))).ok).toBe(false);
   });
 });
 
-/** What a node believes and has promised. */
+/** Serialises the node's protocol state and pending disk requests, so that tests can detect any change. */
 function stateText({ node, pending, verifies }: Rig): string {
   const { catalog, publish, watch, reconcile, downloads } = node;
   const { view } = node.gossip;
@@ -200,7 +223,7 @@ function stateText({ node, pending, verifies }: Rig): string {
   );
 }
 
-test("none of the rows changes a node, reaches its disk, or gets more than an error", () => {
+test("malformed frames get at most an error response, and change neither the node's state nor its disk", () => {
   const rig = createRig();
   rig.start();
   for (const [at, [id, what, bytes]] of ROWS.entries()) {
@@ -219,7 +242,7 @@ test("none of the rows changes a node, reaches its disk, or gets more than an er
   }
 });
 
-test("BC1 a connection that says nothing else is closed", () => {
+test("BC1 closes a connection that sends only malformed frames", () => {
   const rig = createRig();
   rig.start();
   rig.open(2);
@@ -232,7 +255,7 @@ test("BC1 a connection that says nothing else is closed", () => {
   ]);
 });
 
-/** An upload by a client, answered. */
+/** Sends an upload request with the given fields overridden, and returns the reason code of the response. */
 function ask(rig: Rig, changes: Members): unknown {
   rig.open(2);
   const effects = rig.feed({ kind: "frame", conn: 2 as ConnId, bytes: append(changes) });
@@ -243,18 +266,18 @@ function ask(rig: Rig, changes: Members): unknown {
 }
 
 test.each<readonly [id: string, what: string, changes: Members, reason: string]>([
-  ["BC10", "an hour ahead", { timestamp: WALL + 3_600_000 }, "timestamp_in_future"],
-  ["BC12", "one level", { path: "/site" }, "config_level_mismatch"],
-  ["BC13", "a key that is not configured", { path: "/other/x" }, "no_config"],
-  ["BC13", "a key of every object", { path: "/__proto__/x" }, "no_config"],
+  ["BC10", "a timestamp an hour in the future", { timestamp: WALL + 3_600_000 }, "timestamp_in_future"],
+  ["BC12", "a path with too few levels", { path: "/site" }, "config_level_mismatch"],
+  ["BC13", "an unconfigured directory", { path: "/other/x" }, "no_config"],
+  ["BC13", "a directory named __proto__", { path: "/__proto__/x" }, "no_config"],
   ["BC14", "a hidden name", { path: "/site/.hidden" }, "reserved_name"],
   ["BC14", "a temporary name", { path: "/site/.tmp.x" }, "reserved_name"],
-  ["BC14", "a name that ends like a promise", { path: "/site/foo.new" }, "reserved_name"],
-  ["BC14", "a name that ends like a state", { path: "/site/x.state" }, "reserved_name"],
-  ["BC14", "both", { path: "/site/x.new.state" }, "reserved_name"],
-  ["BC14", "250 bytes", { path: `/site/${"x".repeat(250)}` }, "name_too_long"],
+  ["BC14", "a name ending in .new", { path: "/site/foo.new" }, "reserved_name"],
+  ["BC14", "a name ending in .state", { path: "/site/x.state" }, "reserved_name"],
+  ["BC14", "a name ending in .new.state", { path: "/site/x.new.state" }, "reserved_name"],
+  ["BC14", "a 250-byte name", { path: `/site/${"x".repeat(250)}` }, "name_too_long"],
   ["BC15", "no signature", { signatures: [] }, "signature_mismatch"],
-])("%s %s", (_, __, changes, reason) => {
+])("%s rejects an upload with %s, without a disk request", (_, __, changes, reason) => {
   const rig = createRig();
   rig.start();
   const before = rig.pending.length;
@@ -262,7 +285,7 @@ test.each<readonly [id: string, what: string, changes: Members, reason: string]>
   expect(rig.pending.length).toBe(before);
 });
 
-test("BC8 members of every object's prototype are unknown members, and ignored", () => {
+test("BC8 ignores fields that are named after properties of Object.prototype", () => {
   const rig = createRig();
   rig.start();
   rig.open(2);
@@ -277,7 +300,7 @@ test("BC8 members of every object's prototype are unknown members, and ignored",
   expect(effects.map(({ kind }) => kind)).toContain("verify");
 });
 
-test("BC19 an answer that no request waits for, twice, and of another type, changes nothing", () => {
+test("BC19 ignores unsolicited responses, including duplicates", () => {
   const rig = createRig();
   rig.start();
   rig.open(2);
@@ -287,7 +310,7 @@ test("BC19 an answer that no request waits for, twice, and of another type, chan
   expect(stateText(rig)).toBe(before);
 });
 
-test("BC20 two requests of one number are both answered", () => {
+test("BC20 responds to both of two requests that use the same ID", () => {
   const rig = createRig();
   rig.start();
   rig.open(2);
@@ -300,9 +323,9 @@ test("BC20 two requests of one number are both answered", () => {
 test.each([
   ["BC21", "no hint", null],
   ["BC21", "a path of one component", { path: "/site" as VPath, file: "file", offset: 0 }],
-  ["BC21", "an image that is not here", { path: pathOf("none"), file: "file", offset: 0 }],
+  ["BC21", "an unknown image", { path: pathOf("none"), file: "file", offset: 0 }],
   ["BC21", "an offset of 2^53 - 1", { path: pathOf("none"), file: "file", offset: Number.MAX_SAFE_INTEGER }],
-] as const)("%s %s: no block, and no look at the disk", (_, __, hint) => {
+] as const)("%s a block request with %s gets an error without a disk request", (_, __, hint) => {
   const rig = createRig();
   rig.start();
   rig.open(2);
@@ -314,7 +337,7 @@ test.each([
 });
 
 test.each([null, "/etc/keep"])(
-  "BC21 a listing of one component is empty, with the keep list %s",
+  "BC21 returns an empty listing for a single-component path when keep-list-file is %s",
   (keepListFile) => {
     const rig = createRig({ settings: { numLevels: 3, keepListFile } });
     rig.start();
@@ -324,7 +347,7 @@ test.each([null, "/etc/keep"])(
   },
 );
 
-test("BC22 a question about a path that is nowhere makes nothing", () => {
+test("BC22 returns no index for an unknown path, without a disk request", () => {
   const rig = createRig();
   rig.start();
   rig.open(2);
@@ -333,8 +356,8 @@ test("BC22 a question about a path that is nowhere makes nothing", () => {
   expect(rig.pending).toEqual([]);
 });
 
-test("BC23 watches without a valid signature have their bound, which is told", () => {
-  // 0.6.12 counts a watch from the request on, whatever becomes of it.
+test("BC23 limits the paths that a connection watches through unsigned uploads, and reports too_many_watches", () => {
+  // As in 0.6.12, an upload request registers a watch on its path even if the upload is then rejected.
   const rig = createRig();
   rig.start();
   rig.open(2);
@@ -354,7 +377,7 @@ test("BC23 watches without a valid signature have their bound, which is told", (
   expect(rig.node.watch.paths.size).toBe(DEFAULT_LIMITS.watchesPerConnMax);
 });
 
-test("BC24 a client that declares more images than it may is cut off", () => {
+test("BC24 disconnects a client that announces more images than the limit", () => {
   const rig = createRig();
   rig.start();
   rig.open(2);
@@ -367,7 +390,7 @@ test("BC24 a client that declares more images than it may is cut off", () => {
   ]);
 });
 
-test("BC25 of a listing that is not what was advertised counts what is signed, and nothing else", () => {
+test("BC25 verifies the signatures in a listing that does not match its gossiped digest, and drops invalid entries", () => {
   const rig = createRig();
   rig.start();
   rig.gossip(1, {
@@ -377,10 +400,10 @@ test("BC25 of a listing that is not what was advertised counts what is signed, a
     watches: new Map(),
   });
   const [dialled] = rig.all.filter((each) => each.kind === "dial");
-  if (dialled?.kind !== "dial") throw new Error("nobody was asked");
+  if (dialled?.kind !== "dial") throw new Error("the node did not dial the peer");
   rig.feed({ kind: "conn_open", conn: dialled.conn, address: dialled.address, side: "dialled" });
   const asked = sentFrames(rig.all, dialled.conn).find((each) => each.kind === "request");
-  if (asked?.kind !== "request") throw new Error("nothing was asked");
+  if (asked?.kind !== "request") throw new Error("the node sent no request");
   const zero = "00".repeat(32) as never;
   const state = { image: imageOf(5), signatures: [{ timestamp: WALL, bytes: new Uint8Array(64) }] };
   rig.respond(dialled.conn, asked.id, {
@@ -391,7 +414,7 @@ test("BC25 of a listing that is not what was advertised counts what is signed, a
   });
   const before = rig.pending.length;
   const [op] = rig.verifies;
-  if (op === undefined) throw new Error("its entry was taken without a look at its signature");
+  if (op === undefined) throw new Error("the entry's signature was not submitted for verification");
   rig.feed({ kind: "verified", op, holds: [false] });
   expect(rig.node.publish.uploads.size).toBe(0);
   expect(rig.pending.length).toBe(before);

@@ -1,6 +1,7 @@
 /**
- * Section 4.3: datagrams. Two kinds of harm are looked for: a thing that is believed, promised, answered or told to a
- * client because of a datagram; and an answer to an address that nobody listed.
+ * Bad and forged gossip datagrams. The tests look for two kinds of harm: a datagram that changes the node's state or
+ * causes a message to a client, and a response to an address that is not in the peer list. Titles start with a case ID
+ * from `catalog.ts`.
  */
 import { describe, expect, test } from "vitest";
 import { DEFAULT_LIMITS } from "../../kernel/config.ts";
@@ -46,7 +47,7 @@ function started(): Rig {
   return rig;
 }
 
-/** What can be believed of others, without how often nothing was. */
+/** Serialises the node's view of its peers and its protocol state, excluding the counters of dropped packets. */
 function beliefs({ node, pending }: Rig): string {
   const { peers, listed, selfAt } = node.gossip.view;
   const there = Array.from(listed.values(), ({ address, occupant }) => [address, occupant?.machine]);
@@ -57,20 +58,20 @@ function beliefs({ node, pending }: Rig): string {
 }
 
 test.each<readonly [id: string, what: string, bytes: Uint8Array]>([
-  ["BG1", "nothing", hex("")],
+  ["BG1", "no bytes", hex("")],
   ["BG1", "one byte", hex("a0")],
   ["BG1", "65,507 bytes", new Uint8Array(65_507)],
   ["BG1", "random bytes", hex("8fd3a10bb7e93f4c5582")],
   ["BG5", "a machine id of 15 bytes", packet(ID.subarray(1), "BaseDirs", EMPTY)],
   ["BG5", "a machine id of 17 bytes", packet(new Uint8Array(17), "BaseDirs", EMPTY)],
   ["BG5", "a machine id of 31 digits", packet("a".repeat(31), "BaseDirs", EMPTY)],
-  ["BG11", "16 levels of tags", hex(`${"c1".repeat(100)}00`)],
-  ["BG11", "ten thousand arrays", hex("81".repeat(10_000))],
-  ["BG11", "an array of 2^32 - 1", hex("9affffffff")],
-  ["BG11", "2^63 bytes", hex("5b8000000000000000")],
-  ["BG13", "a variant that we do not know", packet(ID, "Rumour", EMPTY)],
-  ["BG13", "a variant without its members", packet(ID, "BaseDirs", {})],
-])("%s %s is dropped, counted, and not answered", (_, __, bytes) => {
+  ["BG11", "100 nested tags", hex(`${"c1".repeat(100)}00`)],
+  ["BG11", "10,000 nested arrays", hex("81".repeat(10_000))],
+  ["BG11", "an array length of 2^32 - 1", hex("9affffffff")],
+  ["BG11", "a byte string length of 2^63", hex("5b8000000000000000")],
+  ["BG13", "an unknown message type", packet(ID, "Rumour", EMPTY)],
+  ["BG13", "a message without its fields", packet(ID, "BaseDirs", {})],
+])("%s drops and counts a datagram that contains %s, without responding", (_, __, bytes) => {
   const rig = started();
   const before = beliefs(rig);
   expect(rig.feed({ kind: "datagram", from: addressOf(1), bytes })).toEqual([]);
@@ -80,9 +81,9 @@ test.each<readonly [id: string, what: string, bytes: Uint8Array]>([
 
 test.each<readonly [id: string, what: string, bytes: Uint8Array]>([
   ["BG5", "a machine id of 32 digits", packet("ab".repeat(16), "BaseDirs", EMPTY)],
-  ["BG12", "bytes behind the packet", Uint8Array.from([...GOOD, 1, 2, 3])],
-  ["BG13", "members that we do not know", packet(ID, "BaseDirs", { ...EMPTY, more: 1 }, { more: "x" })],
-])("%s %s is listened to, as 0.6.12 does", (_, __, bytes) => {
+  ["BG12", "trailing bytes", Uint8Array.from([...GOOD, 1, 2, 3])],
+  ["BG13", "unknown fields", packet(ID, "BaseDirs", { ...EMPTY, more: 1 }, { more: "x" })],
+])("%s accepts a packet with %s, as 0.6.12 does", (_, __, bytes) => {
   const rig = started();
   rig.feed({ kind: "datagram", from: addressOf(1), bytes });
   expect([rig.node.gossip.view.undecodable, rig.node.gossip.view.peers.size]).toEqual([0, 1]);
@@ -95,7 +96,7 @@ const UNLISTED = [
   "224.0.0.1:24783",
   "127.0.0.1:24783",
 ].concat(["10.0.0.1:0", "10.0.0.1:7", "10.0.0.1:19", "10.0.0.1:53"]) as Address[];
-test.each(UNLISTED)("BG2 BG17 a sound packet from %s, which is not listed", (from) => {
+test.each(UNLISTED)("BG2 BG17 drops a valid packet from the unlisted address %s", (from) => {
   const rig = started();
   const before = beliefs(rig);
   expect(rig.feed({ kind: "datagram", from, bytes: GOOD })).toEqual([]);
@@ -103,7 +104,7 @@ test.each(UNLISTED)("BG2 BG17 a sound packet from %s, which is not listed", (fro
   expect(beliefs(rig)).toBe(before);
 });
 
-test("BG3 our own machine id from elsewhere is told once, and nothing else of it is believed", () => {
+test("BG3 logs a packet that carries this server's own machine ID once, and ignores its content", () => {
   const rig = started();
   const tell = () => rig.gossip(1, { ...NOTHING, complete: new Map([[pathOf("x"), imageOf(1)]]) }, SELF);
   expect(tell()).toEqual([
@@ -112,7 +113,7 @@ test("BG3 our own machine id from elsewhere is told once, and nothing else of it
   ]);
   expect(tell()).toEqual([]);
   expect(rig.node.gossip.view.peers.size).toBe(0);
-  // A server that lists itself is asked now and then whether it still is itself: that is no news.
+  // A server that is in its own peer list periodically rechecks that address, which must not be logged again.
   rig.wait(DEFAULT_LIMITS.recordExpiryMs);
   expect(tell()).toMatchObject([{ kind: "http_get" }]);
   rig.gossip(1, NOTHING, machineOf(9));
@@ -120,7 +121,7 @@ test("BG3 our own machine id from elsewhere is told once, and nothing else of it
   expect(tell()).toMatchObject([{ kind: "http_get" }, { kind: "trace", mark: "own_machine_id_heard" }]);
 });
 
-describe("BG3 a sender with our machine id at a listed address is asked for its identity", () => {
+describe("BG3 identity check of a listed address that sends this server's own machine ID", () => {
   const heard = () => {
     const rig = started();
     const [asked] = rig.gossip(1, NOTHING, SELF);
@@ -129,7 +130,7 @@ describe("BG3 a sender with our machine id at a listed address is asked for its 
       rig.feed({ kind: "http_got", op: asked.op, body: Buffer.from(JSON.stringify(page)) });
     return { rig, say, problem: () => rig.node.problems.list.get("machine id") };
   };
-  test("it is this server itself, and never asked again", () => {
+  test("reports no problem and never checks again if the address is this server itself", () => {
     const { rig, say, problem } = heard();
     say({ machine_id: SELF, run: rig.node.peers.run });
     rig.wait(DEFAULT_LIMITS.recordExpiryMs);
@@ -137,7 +138,7 @@ describe("BG3 a sender with our machine id at a listed address is asked for its 
     expect(problem()).toBeUndefined();
   });
   test.each([{ machine_id: SELF, run: "another" }, oldStatus({ machine_id: SELF })])(
-    "a copy of this machine is a problem until it has an id of its own: %o",
+    "reports a cloned machine as a problem until the clone gets its own machine ID: %o",
     (page) => {
       const { rig, say, problem } = heard();
       say(page);
@@ -147,7 +148,7 @@ describe("BG3 a sender with our machine id at a listed address is asked for its 
       expect(problem()).toBeUndefined();
     },
   );
-  test("a copy that is switched off is no problem any more", () => {
+  test("clears the duplicate-ID problem after the cloned machine goes silent", () => {
     const { rig, say, problem } = heard();
     say({ machine_id: SELF, run: "another" });
     rig.wait(DEFAULT_LIMITS.recordExpiryMs - 1);
@@ -155,14 +156,14 @@ describe("BG3 a sender with our machine id at a listed address is asked for its 
     rig.wait(DEFAULT_LIMITS.gossipIntervalMs);
     expect(problem()).toBeUndefined();
   });
-  test("an id that was made up in its name is none", () => {
+  test("reports no problem if the status page shows that the packet's machine ID was forged", () => {
     const { say, problem } = heard();
     say({ machine_id: machineOf(1), run: "another" });
     expect(problem()).toBeUndefined();
   });
 });
 
-describe("BG4 another machine id at a known address", () => {
+describe("BG4 a new machine ID at a known peer's address", () => {
   const saysMore: BaseDirs = { ...NOTHING, complete: new Map([[pathOf("x"), imageOf(1)]]) };
   const questions = (effects: readonly Effect[]) => effects.filter((each) => each.kind === "http_get");
   const answer = (rig: Rig, effects: readonly Effect[], body: string | null) =>
@@ -177,7 +178,7 @@ describe("BG4 another machine id at a known address", () => {
     return rig;
   }
 
-  test("is not believed: the server there is asked over TCP, once in a while", () => {
+  test("ignores the new machine ID and checks it with a rate-limited status request over TCP", () => {
     const rig = known();
     const before = beliefs(rig);
     const asked = rig.gossip(1, saysMore, machineOf(9));
@@ -193,8 +194,8 @@ describe("BG4 another machine id at a known address", () => {
     expect(questions(rig.gossip(1, saysMore, machineOf(9)))).toHaveLength(1);
   });
 
-  test("takes its place when it says so itself, and what the first one said is forgotten", () => {
-    // A reinstalled server has a new id. Nothing that is stored hangs on it.
+  test("replaces the peer and forgets its old state once the status page confirms the new machine ID", () => {
+    // A reinstalled server has a new machine ID. No persistent state depends on the old one.
     const rig = started();
     rig.gossip(1, saysMore);
     const asked = rig.gossip(1, NOTHING, machineOf(9));
@@ -208,26 +209,26 @@ describe("BG4 another machine id at a known address", () => {
     rig.gossip(1, NOTHING, machineOf(9));
     expect([...rig.node.gossip.view.peers.keys()]).toEqual([machineOf(9)]);
     expect(rig.node.gossip.view.peers.get(machineOf(9))?.complete.size).toBe(0);
-    // It may be reinstalled again at once.
+    // The server may be reinstalled again immediately, so the next check is not rate-limited.
     expect(questions(rig.gossip(1, NOTHING, machineOf(8)))).toHaveLength(1);
   });
 
   test.each([
-    ["that it is who it was", statusOf(machineOf(1))],
-    ["that it is we", statusOf(SELF)],
-    ["what is no machine id", statusOf("../../etc/passwd")],
+    ["the previous machine ID", statusOf(machineOf(1))],
+    ["this server's machine ID", statusOf(SELF)],
+    ["an invalid machine ID", statusOf("../../etc/passwd")],
     ["a number", '{"machine_id":9}'],
     ["a list", "[]"],
-    ["what is not JSON", "<html>"],
-    ["nothing", ""],
-  ])("changes nothing when what is there says %s", (_, body) => {
+    ["not JSON", "<html>"],
+    ["empty", ""],
+  ])("keeps the known peer if the status response is %s", (_, body) => {
     const rig = known();
     const before = beliefs(rig);
     expect(answer(rig, rig.gossip(1, saysMore, machineOf(9)), body)).toEqual([]);
     expect(beliefs(rig)).toBe(before);
   });
 
-  test("does not move a peer that is known elsewhere", () => {
+  test("does not move a known peer to another address that claims its machine ID", () => {
     const rig = known();
     rig.gossip(2, NOTHING);
     const before = beliefs(rig);
@@ -235,7 +236,7 @@ describe("BG4 another machine id at a known address", () => {
     expect(beliefs(rig)).toBe(before);
   });
 
-  test("at many addresses at once is asked about in turn", () => {
+  test("limits concurrent identity checks when many addresses change their machine ID at once", () => {
     const many = DEFAULT_LIMITS.identityAsksMax + 2;
     const numbers = Array.from({ length: many }, (_, at) => at + 1);
     const rig = createRig({ peers: many });
@@ -249,7 +250,7 @@ describe("BG4 another machine id at a known address", () => {
   });
 });
 
-test("BG6 watches of one level are dropped one by one, and of others no more is remembered than may be", () => {
+test("BG6 drops invalid watched paths individually, and limits the number of paths stored per peer", () => {
   const rig = started();
   const many = Array.from({ length: DEFAULT_LIMITS.recordPathsMax + 500 }, (_, at) => pathOf(`x${at}`));
   rig.gossip(1, { ...NOTHING, watching: ["/a" as VPath, ...many] });
@@ -261,7 +262,7 @@ test("BG6 watches of one level are dropped one by one, and of others no more is 
   expect(rig.node.gossip.view.peers.get("07".repeat(16) as never)?.watching.size).toBe(0);
 });
 
-/** A client's upload that is being downloaded here. */
+/** Returns a rig whose node has accepted a client's upload and is downloading it. */
 function uploading(): Rig {
   const rig = started();
   rig.open(2);
@@ -272,11 +273,15 @@ function uploading(): Rig {
 }
 
 test.each<readonly [id: string, what: string, forged: Partial<BaseDirs>]>([
-  ["BG7", "complete, which was never uploaded", { complete: new Map([[pathOf("other"), imageOf(9)]]) }],
-  ["BG7", "complete, with another image of our path", { complete: new Map([[pathOf("x"), imageOf(9)]]) }],
+  ["BG7", "an unknown image as complete", { complete: new Map([[pathOf("other"), imageOf(9)]]) }],
+  [
+    "BG7",
+    "a different image as complete at the same path",
+    { complete: new Map([[pathOf("x"), imageOf(9)]]) },
+  ],
   [
     "BG8",
-    "everything deleted",
+    "the image as deleted",
     {
       deleted: [
         [pathOf("x"), imageOf(1)],
@@ -286,29 +291,33 @@ test.each<readonly [id: string, what: string, forged: Partial<BaseDirs>]>([
   ],
   [
     "BG8",
-    "everything stalled",
+    "the download as stalled",
     { inProgress: new Map([[pathOf("x"), { image: imageOf(1), mask: 0, source: false, stalled: true }]]) },
   ],
-])("%s a peer says %s: no success, no end, nothing on disk", (_, __, forged) => {
-  const rig = uploading();
-  const before = rig.pending.length;
-  const effects = rig.gossip(1, { ...NOTHING, ...forged });
-  const told = sentFrames(effects, 2).flatMap((each) =>
-    each.kind === "notification" ? [each.notification] : [],
-  );
-  // A receipt of the peer's own, for its own image, may pass through: it names the peer, and the client compares it.
-  for (const each of told)
-    expect(each).toMatchObject({
-      type: "ReceivedImage",
-      image: imageOf(9),
-      machine: machineOf(1),
-      forwarded: true,
-    });
-  expect(rig.node.downloads.running.size).toBe(1);
-  expect(rig.pending.length).toBe(before);
-});
+])(
+  "%s a forged packet that reports %s does not complete or abort a download, or touch the disk",
+  (_, __, forged) => {
+    const rig = uploading();
+    const before = rig.pending.length;
+    const effects = rig.gossip(1, { ...NOTHING, ...forged });
+    const told = sentFrames(effects, 2).flatMap((each) =>
+      each.kind === "notification" ? [each.notification] : [],
+    );
+    // The node may forward the peer's receipt for a different image. This is harmless: the receipt names the peer, and
+    // the client checks the image ID.
+    for (const each of told)
+      expect(each).toMatchObject({
+        type: "ReceivedImage",
+        image: imageOf(9),
+        machine: machineOf(1),
+        forwarded: true,
+      });
+    expect(rig.node.downloads.running.size).toBe(1);
+    expect(rig.pending.length).toBe(before);
+  },
+);
 
-test("BG9 digests of what is not configured, of a wrong length, or too many, start nothing", () => {
+test("BG9 starts no reconciliation for digests of unconfigured directories or of the wrong length", () => {
   const rig = started();
   const digest = "ab".repeat(32) as Digest;
   const many = new Map(Array.from({ length: 1_000 }, (_, at) => [`/other${at}` as VPath, digest]));
@@ -326,7 +335,7 @@ function machineBytes(number: number): Uint8Array {
   return Uint8Array.from(Buffer.from(machineOf(number), "hex"));
 }
 
-test("BG10 a list of five thousand directories is cut, and one without any costs its peer alone", () => {
+test("BG10 truncates a ConfigSync of 5,000 directories, and applies an empty one only to its sender", () => {
   const rig = started();
   rig.gossip(2, { type: "ConfigSync", paths: ["/site" as VPath] });
   rig.gossip(1, { type: "ConfigSync", paths: Array.from({ length: 5_000 }, (_, at) => `/k${at}` as VPath) });
@@ -336,7 +345,7 @@ test("BG10 a list of five thousand directories is cut, and one without any costs
   expect(rig.node.gossip.view.peers.get(machineOf(2))?.configs.size).toBe(1);
 });
 
-test("BG14 a packet that comes again, at once, a minute and a day later, changes nothing that is stored", () => {
+test("BG14 a replayed packet changes no stored state, whether it arrives immediately, a minute or a day later", () => {
   const rig = uploading();
   const say = () => rig.gossip(1, { ...NOTHING, complete: new Map([[pathOf("y"), imageOf(5)]]) });
   say();
@@ -351,7 +360,7 @@ test("BG14 a packet that comes again, at once, a minute and a day later, changes
   expect(rig.node.gossip.view.peers.size).toBe(1);
 });
 
-test("BG16 a hundred thousand packets of strangers and of garbage leave nothing behind, and get no answer", () => {
+test("BG16 drops 100,000 malformed or unlisted-sender packets without changing state, and continues to gossip", () => {
   const rig = started();
   const before = beliefs(rig);
   const garbage = hex("a1616281");

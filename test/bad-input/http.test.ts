@@ -1,6 +1,6 @@
 /**
- * Section 4.4, and the frames of 4.2 that are none: one real server, raw sockets. After each the server still answers,
- * and its disk is what it was.
+ * Bad HTTP requests, WebSocket upgrades and WebSocket frames, sent over raw sockets to one real server. After each test
+ * the server must still respond, and its disk must be unchanged. Titles start with a case ID from `catalog.ts`.
  */
 import { spawn } from "node:child_process";
 import { mkdirSync } from "node:fs";
@@ -22,7 +22,7 @@ beforeAll(async () => {
   await build();
   rig = await Rig.create("127.0.68");
   await rig.startAll(1);
-  await until("nothing is written any more", async () => {
+  await until("the server has stopped writing", async () => {
     before = disk();
     await new Promise((done) => setTimeout(done, 500));
     return before === disk();
@@ -32,7 +32,10 @@ afterAll(() => rig.close());
 
 const PATIENCE_MS = 3_000;
 
-/** What the server says until it ends the connection, or until `enough` has come. */
+/**
+ * Sends `bytes` and collects the response until the server closes the connection, the text matches `enough`, or the
+ * timeout expires.
+ */
 async function say(
   bytes: string | Uint8Array,
   enough: RegExp = /never/,
@@ -72,23 +75,28 @@ test.each<readonly [id: string, what: string, request: string, status: number]>(
   ["BH2", "a header without a colon", get("/status/", "nothing\r\n"), 400],
   ["BH2", "a folded header", get("/status/", "a: b\r\n c\r\n"), 400],
   ["BH2", "a zero byte in a header", get("/status/", "a: b\0\r\n"), 400],
-  ["BH2", "a line end of one byte", "GET /status/ HTTP/1.1\nHost: x\n\n", 400],
-  ["BH3", "a length and chunks", get("/status/", "Content-Length: 1\r\nTransfer-Encoding: chunked\r\n"), 400],
+  ["BH2", "bare LF line endings", "GET /status/ HTTP/1.1\nHost: x\n\n", 400],
+  [
+    "BH3",
+    "both a length and chunked encoding",
+    get("/status/", "Content-Length: 1\r\nTransfer-Encoding: chunked\r\n"),
+    400,
+  ],
   ["BH3", "two lengths", get("/status/", "Content-Length: 1\r\nContent-Length: 2\r\n"), 400],
-  ["BH3", "a length that is none", get("/status/", "Content-Length: +1\r\n"), 400],
-  ["BH7", "dots", get("/list-dir/../../etc/passwd"), 404],
-  ["BH7", "escaped dots", get("/list-dir/%2e%2e/%2e%2e/etc/passwd"), 404],
+  ["BH3", "an invalid length", get("/status/", "Content-Length: +1\r\n"), 400],
+  ["BH7", "dot segments", get("/list-dir/../../etc/passwd"), 404],
+  ["BH7", "escaped dot segments", get("/list-dir/%2e%2e/%2e%2e/etc/passwd"), 404],
   ["BH7", "no path", get("/list-dir//"), 404],
   ["BH7", "7,000 bytes of path", get(`/list-dir/${"a".repeat(7_000)}`), 404],
   ["BH7", "9,000 bytes of path", get(`/list-dir/${"a".repeat(9_000)}`), 400],
-  ["BH7", "a percent sign that escapes nothing", get("/list-dir/%zz"), 404],
-  ["BH8", "POST", `POST /status/ HTTP/1.1\r\n${HOST}Content-Length: 0\r\n\r\n`, 405],
-  ["BH8", "PUT", `PUT /status/ HTTP/1.1\r\n${HOST}Content-Length: 0\r\n\r\n`, 405],
-  ["BH8", "DELETE", `DELETE /status/ HTTP/1.1\r\n${HOST}\r\n`, 405],
-  ["BH8", "TRACE", `TRACE /status/ HTTP/1.1\r\n${HOST}\r\n`, 405],
+  ["BH7", "an invalid percent escape", get("/list-dir/%zz"), 404],
+  ["BH8", "method POST", `POST /status/ HTTP/1.1\r\n${HOST}Content-Length: 0\r\n\r\n`, 405],
+  ["BH8", "method PUT", `PUT /status/ HTTP/1.1\r\n${HOST}Content-Length: 0\r\n\r\n`, 405],
+  ["BH8", "method DELETE", `DELETE /status/ HTTP/1.1\r\n${HOST}\r\n`, 405],
+  ["BH8", "method TRACE", `TRACE /status/ HTTP/1.1\r\n${HOST}\r\n`, 405],
   ["BH8", "another server's URL", get("http://evil.example/status/"), 421],
   ["BH8", "a target of *", `OPTIONS * HTTP/1.1\r\n${HOST}\r\n`, 400],
-])("%s %s is refused with a status", async (_, __, request, status) => {
+])("%s rejects an HTTP request with %s and closes the connection", async (_, __, request, status) => {
   const { text, ended } = await say(request);
   expect([text.slice(0, 12), ended]).toEqual([`HTTP/1.1 ${status}`, true]);
   await expectUnharmed();
@@ -104,13 +112,13 @@ test.each<readonly [host: string, status: number]>([
   ["[::1]:24783", 200],
   ["localhost", 200],
   ["N1:24783", 200],
-])("BH6 a page under the name %s is %i", async (host, status) => {
+])("BH6 a status request with the Host header %s gets HTTP status %i", async (host, status) => {
   const { text } = await say(`GET /status/ HTTP/1.1\r\nHost: ${host}\r\nConnection: close\r\n\r\n`);
   expect(text.slice(0, 12)).toBe(`HTTP/1.1 ${status}`);
   if (status === 421) expect(text).not.toContain("machine_id");
 });
 
-test("BH8 CONNECT is ended", async () => {
+test("BH8 closes the connection on a CONNECT request", async () => {
   expect((await say(`CONNECT evil.example:443 HTTP/1.1\r\n${HOST}\r\n`)).ended).toBe(true);
   await expectUnharmed();
 });
@@ -149,29 +157,29 @@ test.each<readonly [id: string, what: string, request: string, status: number]>(
   ],
   [
     "BH5",
-    "another site",
+    "a foreign origin",
     upgrade(`Upgrade: websocket\r\nSec-WebSocket-Version: 13\r\n${KEY}Origin: https://evil\r\n`),
     403,
   ],
   [
     "BH5",
-    "a site without a name",
+    "a null origin",
     upgrade(`Upgrade: websocket\r\nSec-WebSocket-Version: 13\r\n${KEY}Origin: null\r\n`),
     403,
   ],
   [
     "BH5",
-    "no slash",
+    "an origin without the trailing slash",
     upgrade(`Upgrade: websocket\r\nSec-WebSocket-Version: 13\r\n${KEY}Origin: http://ciruela\r\n`),
     403,
   ],
-])("%s an upgrade with %s is refused", async (_, __, request, status) => {
+])("%s rejects a WebSocket upgrade with %s", async (_, __, request, status) => {
   const { text, ended } = await say(request);
   expect([text.slice(0, 12), ended]).toEqual([`HTTP/1.1 ${status}`, true]);
   await expectUnharmed();
 });
 
-/** A frame of the client's side, masked by zeros. */
+/** Builds a client-to-server WebSocket frame with an all-zero masking key. */
 function frameOf(
   opcode: number,
   payload: Uint8Array,
@@ -196,7 +204,7 @@ const ask = encodeFrame({
   request: { type: "GetIndexAt", path: "/site/none" as VPath },
 });
 
-test("BH12 a frame that comes with the upgrade is answered after it", async () => {
+test("BH12 responds to a frame that arrives together with the WebSocket upgrade request", async () => {
   const { text } = await say(Buffer.concat([Buffer.from(SOUND), frameOf(BINARY, ask)]), /GetIndexAt/);
   expect(text).toMatch(/^HTTP\/1\.1 101 /);
   const frame = Buffer.from(text.slice(text.indexOf("\r\n\r\n") + 6), "latin1");
@@ -204,13 +212,13 @@ test("BH12 a frame that comes with the upgrade is answered after it", async () =
   await expectUnharmed();
 });
 
-describe("BC27 frames that RFC 6455 does not have end the connection with a code", () => {
+describe("BC27 WebSocket frames that violate RFC 6455", () => {
   test.each<readonly [what: string, frames: readonly Buffer[], code: number]>([
     ["a ping of 126 bytes", [frameOf(PING, Buffer.alloc(126))], 1002],
     ["a reserved bit", [frameOf(BINARY, ask, { rsv: 0x40 })], 1002],
-    ["no mask", [frameOf(BINARY, ask, { masked: false })], 1002],
-    ["a continuation of nothing", [frameOf(CONTINUATION, none)], 1002],
-    ["an opcode that there is not", [frameOf(3, none)], 1002],
+    ["an unmasked frame", [frameOf(BINARY, ask, { masked: false })], 1002],
+    ["an unexpected continuation frame", [frameOf(CONTINUATION, none)], 1002],
+    ["an unknown opcode", [frameOf(3, none)], 1002],
     ["text that is not UTF-8", [frameOf(TEXT, Buffer.from([0xff]))], 1007],
     [
       "a hundred thousand empty fragments",
@@ -220,7 +228,7 @@ describe("BC27 frames that RFC 6455 does not have end the connection with a code
       ],
       1008,
     ],
-  ])("%s", async (_, frames, code) => {
+  ])("closes the connection with the expected close code after %s", async (_, frames, code) => {
     const { text, ended } = await say(Buffer.concat([Buffer.from(SOUND), ...frames]));
     const sent = Buffer.from(text.slice(text.indexOf("\r\n\r\n") + 4), "latin1");
     const close = sent.lastIndexOf(Buffer.from([0x88, 0x02]));
@@ -228,14 +236,15 @@ describe("BC27 frames that RFC 6455 does not have end the connection with a code
     await expectUnharmed();
   });
 
-  test("BC26 a head of more than a frame may have is the end, before anything of it is kept", async () => {
+  test("BC26 closes the connection on an oversized frame header, before any payload arrives", async () => {
     const head = Buffer.from("82ff000000000fffffff00000000", "hex");
     const { text, ended } = await say(Buffer.concat([Buffer.from(SOUND), head]));
-    expect([text.includes("\u0088\u0002\u0003\u00f1"), ended]).toEqual([true, true]); // 1009
+    // Close code 1009: message too big.
+    expect([text.includes("\u0088\u0002\u0003\u00f1"), ended]).toEqual([true, true]);
     await expectUnharmed();
   });
 
-  test("a text frame is no message, and the next one is answered", async () => {
+  test("ignores a text frame and responds to the next binary frame", async () => {
     const frames = [frameOf(TEXT, Buffer.from("hello")), frameOf(BINARY, ask)];
     expect((await say(Buffer.concat([Buffer.from(SOUND), ...frames]), /GetIndexAt/)).text).toContain(
       "GetIndexAt",
@@ -244,7 +253,7 @@ describe("BC27 frames that RFC 6455 does not have end the connection with a code
   });
 });
 
-test("BK10 without a key the client warns, and the server refuses, as with 0.6.12", async () => {
+test("BK10 the client warns when it has no private key, and the server rejects the upload, as in 0.6.12", async () => {
   mkdirSync(rig.path("tree"));
   const args = [
     "--port",
@@ -265,7 +274,7 @@ test("BK10 without a key the client warns, and the server refuses, as with 0.6.1
   await expectUnharmed();
 });
 
-/** Whether somebody at an address of the test gets a page. */
+/** Returns true if a request from `localAddress` gets the status page. */
 function isServed(localAddress: string): Promise<boolean> {
   return new Promise((done) => {
     const options = { host: rig.addressOf(1), port: rig.port, path: "/status/", localAddress, agent: false };
@@ -277,25 +286,25 @@ function isServed(localAddress: string): Promise<boolean> {
   });
 }
 
-test("BH9 thousands of idle connections keep no client out, not even at their own addresses", async () => {
+test("BH9 still serves new clients while 2,000 connections are idle, even from the same addresses", async () => {
   const idle: Socket[] = [];
-  // One address after the other: a kernel whose queue of new connections is full lets each wait for seconds.
+  // Connect from one address at a time. If the listen backlog overflows, Linux delays each connection by seconds.
   for (const at of [81, 82, 83, 84, 85, 86, 87, 88]) {
     const some = Array.from({ length: 250 }, () => {
       const socket = connect({ host: rig.addressOf(1), port: rig.port, localAddress: rig.addressOf(at) });
       socket.on("error", () => {});
       return socket;
     });
-    await until("all of an address have come", () => some.every(({ pending }) => !pending));
+    await until("all sockets from the address are connected", () => some.every(({ pending }) => !pending));
     idle.push(...some);
   }
-  for (const at of [1, 81, 95]) await until("one more is served", () => isServed(rig.addressOf(at)));
+  for (const at of [1, 81, 95]) await until("a new client is served", () => isServed(rig.addressOf(at)));
   expect(idle.filter(({ destroyed }) => !destroyed).length).toBeGreaterThan(1_900);
   for (const socket of idle) socket.destroy();
   await expectUnharmed();
 }, 60_000);
 
-test("BC1 a connection that sends nothing but rubbish is closed", async () => {
+test("BC1 closes a WebSocket connection that sends only malformed frames", async () => {
   const rubbish = Array.from({ length: 20 }, () => frameOf(BINARY, Buffer.from([0xff])));
   expect((await say(Buffer.concat([Buffer.from(SOUND), ...rubbish]))).ended).toBe(true);
   await expectUnharmed();

@@ -1,6 +1,7 @@
 /**
- * Section 4.1: index files, from a client, a peer, or the own disk. Every body stands under a right footer, so that it is
- * the parser that refuses, and not the digest.
+ * Malformed indexes, whether they come from a client, a peer or the local disk. Test bodies carry a correct footer
+ * hash, so that the parser has to detect the defect and cannot rely on a hash mismatch. Titles start with a case ID
+ * from `catalog.ts`.
  */
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
@@ -23,12 +24,12 @@ const WITH_BYTE = GOOD.replace("  a f", "  b f");
 type Row = readonly [id: string, what: string, text: string, code: IndexRefusal | null];
 
 const ROWS: readonly Row[] = [
-  ["BI1", "nothing", "", "index_truncated"],
+  ["BI1", "an empty file", "", "index_truncated"],
   ["BI1", "one byte", "D", "index_truncated"],
-  ["BI1", "a line end", "\n", "index_truncated"],
+  ["BI1", "a single newline", "\n", "index_truncated"],
   ["BI2", "another version", GOOD.replace(".v1", ".v2"), "index_bad_header"],
   ["BI2", "lower case", GOOD.replace("DIRSIGNATURE", "dirsignature"), "index_bad_header"],
-  ["BI2", "a BOM first", `\u00ef\u00bb\u00bf${GOOD}`, "index_bad_header"],
+  ["BI2", "a leading BOM", `\u00ef\u00bb\u00bf${GOOD}`, "index_bad_header"],
   ["BI3", "sha512/25", sealed("/\n", HEADER.replace("blake2b/256", "sha512/25")), "unsupported_hash"],
   ["BI3", "md5", sealed("/\n", HEADER.replace("blake2b/256", "md5")), "unsupported_hash"],
   ["BI3", "upper case", sealed("/\n", HEADER.replace("blake2b/256", "SHA512/256")), "unsupported_hash"],
@@ -43,33 +44,28 @@ const ROWS: readonly Row[] = [
   ),
   [
     "BI5",
-    "a further key of the header (0.6.12 takes it)",
+    "an additional header key (valid, as in 0.6.12)",
     sealed("/\n", HEADER.replace("\n", " key=value\n")),
     null,
   ],
   ["BI6", "a footer that is not the digest", `${HEADER}/\n${HASH}\n`, "index_hash_mismatch"],
-  ["BI7", "a body that was changed under its footer", WITH_BYTE, "index_hash_mismatch"],
-  ["BI8", "bytes behind the footer", `${GOOD}x`, "index_bad_footer"],
+  ["BI7", "a body modified after hashing", WITH_BYTE, "index_hash_mismatch"],
+  ["BI8", "bytes after the footer", `${GOOD}x`, "index_bad_footer"],
   ["BI8", "two footers", `${GOOD}${GOOD.slice(-65)}`, "index_trailing_data"],
-  ["BI8", "a footer without a line end", GOOD.slice(0, -1), "index_bad_footer"],
+  ["BI8", "a footer without a newline", GOOD.slice(0, -1), "index_bad_footer"],
   ["BI8", "a footer in upper case", GOOD.slice(0, -65) + GOOD.slice(-65).toUpperCase(), "index_bad_footer"],
   [
     "BI9",
-    "a line with more than its size says",
+    "a line longer than its file size requires",
     root(`  a f 1 ${HASH}${" ".repeat(5_000)}\n`),
     "index_bad_hash_count",
   ],
   ...["18446744073709551615", "9223372036854775808", "-1", "+5", "007", ""].map(
     (size): Row => ["BI10", `a size of "${size}"`, root(`  a f ${size} ${HASH}\n`), "index_bad_size"],
   ),
-  ["BI11", "one hash less", root(`  a f 32769 ${HASH}\n`), "index_bad_hash_count"],
-  ["BI11", "one hash more", root(`  a f 32768 ${HASH} ${HASH}\n`), "index_bad_hash_count"],
-  [
-    "BI12",
-    "sizes beyond 2^53 together",
-    root(`  a f 1 ${HASH}\n  b f 9007199254740991\n`),
-    "image_too_large",
-  ],
+  ["BI11", "one hash too few", root(`  a f 32769 ${HASH}\n`), "index_bad_hash_count"],
+  ["BI11", "one hash too many", root(`  a f 32768 ${HASH} ${HASH}\n`), "index_bad_hash_count"],
+  ["BI12", "a total size above 2^53", root(`  a f 1 ${HASH}\n  b f 9007199254740991\n`), "image_too_large"],
   ...["/..", "/a/../b", "/a/.", "//a", "/a/"].map(
     (path): Row => ["BI13", `the directory ${path}`, sealed(`/\n${path}\n`), "index_bad_path"],
   ),
@@ -93,11 +89,11 @@ const ROWS: readonly Row[] = [
     "index_name_too_long",
   ],
   ["BI17", "a thousand levels", sealed(`/\n${"/a".repeat(1_000)}\n`), "index_too_deep"],
-  ["BI18", "a file twice", root("  a f 0\n  a x 0\n"), "index_duplicate"],
-  ["BI18", "a directory twice", sealed("/\n/a\n/a\n"), "index_duplicate"],
+  ["BI18", "a duplicate file", root("  a f 0\n  a x 0\n"), "index_duplicate"],
+  ["BI18", "a duplicate directory", sealed("/\n/a\n/a\n"), "index_duplicate"],
   ["BI18", "a file and a directory", sealed("/\n  a f 0\n/a\n"), "index_conflict"],
   ["BI18", "a file as a parent", sealed("/\n  a f 0\n/a/b\n"), "index_order"],
-  ["BI19", "names that fold or normalise to one are two names to Linux", root("  A f 0\n  a f 0\n"), null],
+  ["BI19", "names that differ only in case (valid on Linux)", root("  A f 0\n  a f 0\n"), null],
   ["BI20", "directories out of order", sealed("/\n/b\n/a\n"), "index_order"],
   ["BI20", "names out of order", root("  b f 0\n  a f 0\n"), "index_order"],
   ["BI20", "a parent that comes later", sealed("/\n/a/b\n/a\n"), "index_order"],
@@ -105,21 +101,16 @@ const ROWS: readonly Row[] = [
   ["BI21", "an entry first", sealed("  a f 0\n"), "index_bad_root"],
   [
     "BI22",
-    "a link to a file outside is an entry like any other (0.6.12 takes it)",
+    "a symlink that points outside the image (valid, as in 0.6.12)",
     root("  a s /etc/shadow\n"),
     null,
   ],
-  ["BI22", "a link to nothing", root("  a s \n"), "index_bad_link"],
+  ["BI22", "an empty symlink target", root("  a s \n"), "index_bad_link"],
   ["BI22", "a target of 5,000 bytes", root(`  a s ${"x".repeat(5_000)}\n`), "index_bad_link"],
   ["BI22", "a target with a zero byte", root("  a s x\\x00\n"), "index_bad_link"],
-  ["BI23", "a link, and a directory of its name", sealed("/\n  a s b\n/a\n"), "index_conflict"],
+  ["BI23", "a symlink and a directory with the same name", sealed("/\n  a s b\n/a\n"), "index_conflict"],
   ["BI24", "a file below a chain of links", sealed("/\n  a s b\n  b s ..\n/a\n  x f 0\n"), "index_conflict"],
-  [
-    "BI25",
-    "names of ours stand for nothing inside of an image",
-    root("  .ciruela f 0\n  .tmp.x f 0\n"),
-    null,
-  ],
+  ["BI25", "reserved names inside an image (valid)", root("  .ciruela f 0\n  .tmp.x f 0\n"), null],
   ...["d", "l", "F", "ff"].map(
     (type): Row => ["BI26", `the type ${type}`, root(`  a ${type} 0\n`), "index_bad_line"],
   ),
@@ -129,15 +120,15 @@ const ROWS: readonly Row[] = [
   ["BI27", "a hash in upper case", root(`  a f 1 ${HASH.toUpperCase()}\n`), "index_bad_hash"],
   ["BI27", "63 digits", root(`  a f 1 ${HASH.slice(1)}\n`), "index_bad_hash_count"],
   ["BI27", "65 digits", root(`  a f 1 ${HASH}a\n`), "index_bad_hash_count"],
-  ["BI27", "a g", root(`  a f 1 ${HASH.replace("a", "g")}\n`), "index_bad_hash"],
+  ["BI27", "a non-hexadecimal digit", root(`  a f 1 ${HASH.replace("a", "g")}\n`), "index_bad_hash"],
 ];
 
-test.each(ROWS)("%s %s", (_, __, text, code) => {
+test.each(ROWS)("%s %s gives the expected result when the index is parsed", (_, __, text, code) => {
   const parsed = parseIndex(latin(text), { image: null }, digestBytes);
   expect(parsed.ok ? null : parsed.code).toBe(code);
 });
 
-test("what is refused leaves the disk as it was, and its code is told", () => {
+test("storing a malformed index returns its reason code and leaves the disk unchanged", () => {
   const world = simWorld("weak");
   plant(world, world.roots.source, { file: "1" });
   seal(world);
@@ -155,7 +146,7 @@ test("what is refused leaves the disk as it was, and its code is told", () => {
   expect(world.tree(world.roots.db)).toEqual(before);
 });
 
-test("BI9 a text above the bound is refused before it is read", () => {
+test("BI9 rejects an index above the size limit before hashing it", () => {
   const none = () => {
     throw new Error("digested");
   };
@@ -163,8 +154,8 @@ test("BI9 a text above the bound is refused before it is read", () => {
   expect(parseIndex(text, { image: null }, none)).toMatchObject({ ok: false, code: "index_too_large" });
 });
 
-test("BI30 more files in one directory than there may be entries", () => {
-  // A million is a real image of 0.6.12; the bound is twice that.
+test("BI30 rejects an index with more entries than the limit", () => {
+  // Real images of 0.6.12 have up to a million entries, so the limit is two million.
   const lines: string[] = [];
   for (let at = 0; at < ENTRIES_MAX; at++) lines.push(`  ${at.toString(36).padStart(5, "0")} f 0\n`);
   const footer = Uint8Array.from(Buffer.from(HASH, "hex"));
@@ -175,20 +166,20 @@ test("BI30 more files in one directory than there may be entries", () => {
   });
 });
 
-test("BI28 the right index of another image is none of this one", () => {
+test("BI28 rejects a valid index whose hash is not the expected image ID", () => {
   const other = parseIndex(latin(root("")), { image: digestOf("/\nx") as ImageId }, digestBytes);
   expect(other).toMatchObject({ ok: false, code: "index_hash_mismatch" });
 });
 
-/** What a disk may hold instead of an index. */
+/** Ways in which a stored index can be corrupted. */
 const BROKEN: readonly (readonly [what: string, breakIt: (text: Buffer) => Buffer])[] = [
-  ["nothing", () => Buffer.alloc(0)],
-  ["half of it", (text) => text.subarray(0, text.length >> 1)],
-  ["one other bit", (text) => Buffer.from(text.map((byte, at) => (at === 60 ? byte ^ 1 : byte)))],
+  ["empty", () => Buffer.alloc(0)],
+  ["truncated", (text) => text.subarray(0, text.length >> 1)],
+  ["wrong in one bit", (text) => Buffer.from(text.map((byte, at) => (at === 60 ? byte ^ 1 : byte)))],
   ["another image's index", () => Buffer.from(GOOD)],
 ];
 test.each(BROKEN)(
-  "BI29 %s instead of an index on the own disk is set aside, and is fetched again",
+  "BI29 quarantines a stored index that is %s, and allows it to be stored again",
   (_, breakIt) => {
     const world = simWorld("weak");
     plant(world, world.roots.source, { file: "1" });
@@ -212,7 +203,7 @@ function indexNameIn(tree: ReadonlyMap<string, string>): string {
   return name;
 }
 
-test("the parser accepts and refuses what index-malformed.json says", () => {
+test("the index parser accepts or rejects each test vector in index-malformed.json as specified", () => {
   const { cases } = JSON.parse(readFileSync("test/vectors/index-malformed.json", "utf8")) as {
     readonly cases: readonly { readonly text_latin1: string; readonly strict_parser: string }[];
   };
@@ -220,7 +211,7 @@ test("the parser accepts and refuses what index-malformed.json says", () => {
     expect(parseIndex(latin(text_latin1), { image: null }, digestBytes).ok).toBe(strict_parser === "accept");
 });
 
-test("a long directory of many names takes memory by its text, not by its paths", () => {
+test("the memory use of a parsed index is proportional to its text, not to the total length of its paths", () => {
   const directory = Array.from({ length: 12 }, (_, at) => `${`/${"d".repeat(250)}`.repeat(at + 1)}\n`).join(
     "",
   );

@@ -1,6 +1,7 @@
 /**
- * Entries of the catalogue about TLS, pins and a cluster key, which this version has not. What speaks them is ended or
- * dropped, and who asks for them is refused: nobody is left to believe that he has what he has not.
+ * TLS handshakes and encrypted gossip sent to a server that has no cluster key, and security options that do not exist.
+ * Such traffic must be dropped and such options rejected, so that users never rely on protection that is not in effect.
+ * Titles start with a case ID from `catalog.ts`.
  */
 import { spawn } from "node:child_process";
 import { createCipheriv } from "node:crypto";
@@ -24,18 +25,18 @@ beforeAll(async () => {
 });
 afterAll(() => rig.close());
 
-const ENDED_MS = 6_000; // five seconds, and some for the machine
+const ENDED_MS = 6_000; // The server's five-second timeout, plus a margin for slow machines.
 
 async function expectAlive(): Promise<void> {
   expect(await rig.page(1)).toMatchObject({ state: "running" });
 }
 
-describe("TLS to a port that has none", () => {
+describe("TLS connections to a server without TLS", () => {
   test.each<readonly [what: string, options: ConnectionOptions]>([
-    ["BH10 TLS 1.3 without a name", { minVersion: "TLSv1.3" }],
-    ["BH10 TLS 1.2 with a name", { maxVersion: "TLSv1.2", servername: "cluster.example" }],
+    ["BH10 TLS 1.3 without SNI", { minVersion: "TLSv1.3" }],
+    ["BH10 TLS 1.2 with SNI", { maxVersion: "TLSv1.2", servername: "cluster.example" }],
     ["BH10 TLS 1.0", { minVersion: "TLSv1", maxVersion: "TLSv1", ciphers: "DEFAULT@SECLEVEL=0" }],
-  ])("%s is answered with words and ended", async (_, options) => {
+  ])("%s fails the handshake, and the server keeps running", async (_, options) => {
     const socket = connect({
       host: rig.addressOf(1),
       port: rig.port,
@@ -44,13 +45,13 @@ describe("TLS to a port that has none", () => {
     });
     const error = await new Promise<NodeJS.ErrnoException>((failed, secure) => {
       socket.on("error", failed);
-      socket.on("secureConnect", () => secure(new Error("a handshake came to its end")));
+      socket.on("secureConnect", () => secure(new Error("the TLS handshake succeeded")));
     });
     expect(error.code).toMatch(/WRONG_VERSION_NUMBER|PACKET_LENGTH|RECORD|ECONNRESET/);
     await expectAlive();
   });
 
-  test("BH10 16 kB of 0x16 and then silence are ended", async () => {
+  test("BH10 closes a connection that sends 16 kB of TLS handshake bytes (0x16) and then stalls", async () => {
     const socket = connectPlain(rig.port, rig.addressOf(1));
     socket.on("error", () => {});
     socket.write(Buffer.alloc(16 * 1024, 0x16));
@@ -64,7 +65,7 @@ describe("TLS to a port that has none", () => {
   }, 10_000);
 });
 
-test("BH11 TLS that is required in a directory's file is a problem of that file", () => {
+test("BH11 reports `tls: required` in a directory's configuration file as an error in that file", () => {
   const text = "directory: /srv/a\nappend-only: true\nnum-levels: 1\ntls: required\n";
   const parsed = parseDirectoryFile("a.yaml", "a", Buffer.from(text));
   expect(parsed.ok ? [] : parsed.problems.map(printProblem)).toEqual([
@@ -73,17 +74,17 @@ test("BH11 TLS that is required in a directory's file is a problem of that file"
 });
 
 test.each([
-  ["BH11 a server that is to require TLS", ["--tls", "required"]],
-  ["BK11 a server that is to read pins", ["--tls-pins", "/dev/null"]],
-  ["BG15 a server that is to read sealed packets alone", ["--verify-incoming"]],
-  ["BG15 a server that is given a cluster key", ["--cluster-key", "/dev/null"]],
-])("%s does not start", async (_, options) => {
+  ["BH11 a server started with --tls", ["--tls", "required"]],
+  ["BK11 a server started with --tls-pins", ["--tls-pins", "/dev/null"]],
+  ["BG15 a server started with --verify-incoming", ["--verify-incoming"]],
+  ["BG15 a server started with --cluster-key", ["--cluster-key", "/dev/null"]],
+])("%s exits with a usage error", async (_, options) => {
   const child = spawn(process.execPath, [SERVER, "-c", rig.path("server-1/config"), ...options]);
   const { status, stderr } = await endOf(child);
   expect([status, stderr]).toEqual([64, expect.stringContaining(options[0] ?? "")]);
 });
 
-test("BK11 a client that is to read pins says that it knows no such option", async () => {
+test("BK11 the client rejects --tls-pins as an unknown option", async () => {
   const { status, stderr } = await rig.client([
     "ls",
     "-d",
@@ -95,10 +96,13 @@ test("BK11 a client that is to read pins says that it knows no such option", asy
   expect([status, stderr]).toEqual([64, expect.stringContaining("--tls-pins")]);
 });
 
-describe("sealed packets", () => {
+describe("encrypted gossip packets sent to a server without a cluster key", () => {
   const plain = encodePacket({ machine: machineOf(1), yourConfig: null, message: NOTHING });
 
-  /** Version, label, sender, salt of the start and counter in the open; the packet sealed; a tag behind it. */
+  /**
+   * Builds an encrypted packet: a plaintext header (version, label, sender, per-start salt, counter), the ciphertext,
+   * and the authentication tag.
+   */
   function sealed(key: number, label = "cluster"): Uint8Array {
     const head = Buffer.concat([
       Buffer.from([1]),
@@ -125,15 +129,15 @@ describe("sealed packets", () => {
   }
 
   test.each<readonly [what: string, bytes: Uint8Array]>([
-    ["BG15 of one key", sealed(1)],
-    ["BG15 of another key", sealed(2)],
-    ["BG15 of another cluster", sealed(1, "other")],
-    ["BG15 with half of its tag", sealed(1).subarray(0, -8)],
-  ])("%s are dropped and not answered", (_, bytes) => {
+    ["BG15 an encrypted packet", sealed(1)],
+    ["BG15 a packet encrypted with another key", sealed(2)],
+    ["BG15 a packet from another cluster", sealed(1, "other")],
+    ["BG15 a packet with a truncated tag", sealed(1).subarray(0, -8)],
+  ])("%s is dropped without a response", (_, bytes) => {
     expectDropped([bytes]);
   });
 
-  test("BG15 with a bit flipped, wherever it is, are dropped and not answered", () => {
+  test("BG15 drops an encrypted packet with a bit flipped at any position, without a response", () => {
     const whole = sealed(1);
     expectDropped(
       Array.from(whole, (byte, at) => Buffer.from(whole).fill(byte ^ (1 << (at % 8)), at, at + 1)),

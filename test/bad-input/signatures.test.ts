@@ -1,4 +1,7 @@
-/** BC16 and BC17: signatures that hold for something else, beside garbage, or by a laxer rule than ours. */
+/**
+ * Bad upload signatures (cases BC16 and BC17 of `catalog.ts`): signatures over other data, a valid signature among
+ * invalid ones, and signatures that only a lax Ed25519 verifier accepts.
+ */
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { type PublicKey, parsePublicKey } from "../../kernel/signature/public-key.ts";
@@ -18,7 +21,10 @@ const sign = (path: VPath, image: ImageId, timestamp: number) =>
   signWithSeed(SEED, uploadPayload(path, image, timestamp));
 const GOOD = sign(PATH, IMAGE, WALL);
 
-/** The reason that a server gives, with real verification, and what it then promises on its disk. */
+/**
+ * Submits an upload with real signature verification. Returns the rejection reason, or the signatures written to the
+ * upload record.
+ */
 function offer(signatures: readonly Uint8Array[]): { readonly reason: unknown; readonly stored: unknown } {
   const rig = createRig();
   rig.start();
@@ -52,24 +58,24 @@ function offer(signatures: readonly Uint8Array[]): { readonly reason: unknown; r
 test.each([
   ["for another path", sign(pathOf("y"), IMAGE, WALL)],
   ["for another image", sign(PATH, imageOf(2), WALL)],
-  ["for another moment", sign(PATH, IMAGE, WALL - 1)],
+  ["for another timestamp", sign(PATH, IMAGE, WALL - 1)],
   ["of zeros", new Uint8Array(64)],
-])("BC16 a signature %s is a mismatch, and nothing is promised", (_, signature) => {
+])("BC16 rejects a signature %s as a mismatch, and writes no upload record", (_, signature) => {
   expect(offer([signature])).toEqual({ reason: "signature_mismatch", stored: null });
 });
 
-test("BC16 garbage that sorts before the signature that holds does not displace it", () => {
+test("BC16 keeps the valid signature even when invalid ones sort before it", () => {
   const garbage = Array.from({ length: 15 }, (_, at) => new Uint8Array(64).fill(at));
   expect(offer([...garbage, GOOD])).toEqual({ reason: null, stored: [toHex(GOOD)] });
 });
 
-/** RFC 8032, section 5.1.7: S is below the order of the group; R and A are what an encoder writes. */
+/** The order L of the Ed25519 group. RFC 8032, section 5.1.7, requires S < L and canonical encodings of R and A. */
 const ORDER = 2n ** 252n + 27742317777372353535851937790883648493n;
 test.each([
   ["S + L", (bytes: Uint8Array) => withS(bytes, ORDER)],
   ["S + 8 L", (bytes: Uint8Array) => withS(bytes, 8n * ORDER)],
   [
-    "the sign of R's x changed",
+    "the sign of R's x coordinate flipped",
     (bytes: Uint8Array) => bytes.map((byte, at) => (at === 31 ? byte ^ 0x80 : byte)),
   ],
   [
@@ -77,10 +83,10 @@ test.each([
     (bytes: Uint8Array) => Uint8Array.from([1, ...new Uint8Array(31), ...bytes.subarray(32)]),
   ],
   [
-    "R that no encoder writes",
+    "a non-canonical R",
     (bytes: Uint8Array) => Uint8Array.from([...new Uint8Array(32).fill(0xff), ...bytes.subarray(32)]),
   ],
-])("BC17 %s is a mismatch", (_, change) => {
+])("BC17 rejects a signature with %s as a mismatch", (_, change) => {
   expect(offer([change(GOOD)])).toEqual({ reason: "signature_mismatch", stored: null });
   expect(offer([GOOD]).reason).toBeNull();
 });
@@ -98,17 +104,20 @@ const edges = JSON.parse(readFileSync("test/vectors/ed25519-edges.json", "utf8")
 };
 const bytesOf = (hex: string) => Uint8Array.from(Buffer.from(hex, "hex"));
 
-test.each(edges.cases)("BC17 verifiers differ where $note: ours always says the same", async (edge) => {
-  const [publicKey, payload, signature] = [edge.public, edge.message, edge.signature].map(bytesOf);
-  if (publicKey === undefined || payload === undefined || signature === undefined) throw new Error("three");
-  const verifier = createVerifier();
-  const answer = await new Promise((done) => verifier.verify([{ publicKey, payload, signature }], done));
-  expect(answer).toEqual([edge.holds]);
-  // Nobody's upload is judged by a key for which anybody can sign.
-  expect(parsePublicKey(publicKey)).toMatchObject(
-    edge.weakKey ? { ok: false, code: "weak_key" } : { ok: true },
-  );
-});
+test.each(edges.cases)(
+  "BC17 gives a fixed result for an Ed25519 edge case on which implementations disagree: $note",
+  async (edge) => {
+    const [publicKey, payload, signature] = [edge.public, edge.message, edge.signature].map(bytesOf);
+    if (publicKey === undefined || payload === undefined || signature === undefined) throw new Error("three");
+    const verifier = createVerifier();
+    const answer = await new Promise((done) => verifier.verify([{ publicKey, payload, signature }], done));
+    expect(answer).toEqual([edge.holds]);
+    // Anyone can forge a signature for a weak key, so the key parser must reject it.
+    expect(parsePublicKey(publicKey)).toMatchObject(
+      edge.weakKey ? { ok: false, code: "weak_key" } : { ok: true },
+    );
+  },
+);
 
 type Wycheproof = {
   readonly publicKey: string;
@@ -117,7 +126,7 @@ type Wycheproof = {
 };
 const wycheproof = JSON.parse(readFileSync("test/vectors/ed25519-wycheproof.json", "utf8")) as Wycheproof;
 
-test("BC17 what Wycheproof says of ordinary signatures, and of 20 with special values, so say both verifiers", async () => {
+test("BC17 both verifiers match the Wycheproof vectors for valid signatures and for 20 with special values", async () => {
   const { valid, special } = wycheproof;
   const cases = [
     ...valid.map((each) => ({ ...each, holds: true })),

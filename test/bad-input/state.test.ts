@@ -1,4 +1,7 @@
-/** Section 4.9: what a disk may hold instead of our state files, with real descriptors; one start looks at each. */
+/**
+ * Corrupt or unexpected files in the server's database directory. Each test damages a real file system and then runs
+ * startup recovery. Titles start with a case ID from `catalog.ts`.
+ */
 import { execFileSync } from "node:child_process";
 import {
   mkdirSync,
@@ -47,7 +50,7 @@ afterEach(() => {
   world.end();
 });
 
-/** One that stays when nobody listens any more: by its first name Node would take it away. */
+/** Leaves a Unix socket file at `path`. The file is renamed before closing, because Node unlinks the original name. */
 function socketAt(path: string): void {
   const server = createServer().listen(`${path}.1`);
   renameSync(`${path}.1`, path);
@@ -56,7 +59,10 @@ function socketAt(path: string): void {
 
 const at = (path: string) => `${world.roots.db}/${path}`;
 const start = () => started(world);
-/** Put aside under a name of its own; the image stays as it is, and is told as unknown or missing. */
+/**
+ * Runs recovery, and expects that it renames the file out of the way, reports a problem, and leaves the image's tree
+ * untouched.
+ */
 function expectSetAside(path: string): void {
   const trees = world.tree(world.roots.images);
   const { found, problems } = start();
@@ -75,13 +81,13 @@ function expectSetAside(path: string): void {
 
 const whole = () => encodeState(PATH, stateOf(sealed.index.image, 7));
 const SHAPES: readonly (readonly [id: string, what: string, bytes: () => Uint8Array])[] = [
-  ["BS1", "nothing, as ext4 leaves it after a cut", () => new Uint8Array()],
-  ["BS2", "all but its last byte", () => whole().slice(0, -1)],
-  ["BS2", "its first byte", () => whole().slice(0, 1)],
-  ["BS4", "another shape", () => encodeCbor(["image", "signatures"])],
+  ["BS1", "nothing, as on ext4 after a power cut", () => new Uint8Array()],
+  ["BS2", "all but the last byte", () => whole().slice(0, -1)],
+  ["BS2", "only the first byte", () => whole().slice(0, 1)],
+  ["BS4", "a different CBOR structure", () => encodeCbor(["image", "signatures"])],
   [
     "BS4",
-    "an image id without bytes",
+    "an empty image ID",
     () =>
       encodeCbor(
         new Map([
@@ -116,25 +122,28 @@ const SHAPES: readonly (readonly [id: string, what: string, bytes: () => Uint8Ar
       ),
   ],
 ];
-test.each(SHAPES)("%s a state that is %s is set aside", (_, __, bytes) => {
+test.each(SHAPES)("%s quarantines a state file that contains %s", (_, __, bytes) => {
   writeFileSync(at(STATE), bytes());
   expectSetAside(STATE);
 });
 
-test("BS2 a state is none wherever it is cut", () => {
+test("BS2 fails to decode a state file that is truncated at any offset", () => {
   const bytes = whole();
   for (let end = 0; end < bytes.length; end++) expect(decodeState(bytes.subarray(0, end)).ok).toBe(false);
 });
 
-test.each([0, 8, 20, 60, 90, 120, 150])("BS3 a state with a wrong bit in byte %d is set aside", (byte) => {
-  writeFileSync(
-    at(STATE),
-    whole().map((each, index) => (index === byte ? each ^ 8 : each)),
-  );
-  expectSetAside(STATE);
-});
+test.each([0, 8, 20, 60, 90, 120, 150])(
+  "BS3 quarantines a state file with a flipped bit in byte %d",
+  (byte) => {
+    writeFileSync(
+      at(STATE),
+      whole().map((each, index) => (index === byte ? each ^ 8 : each)),
+    );
+    expectSetAside(STATE);
+  },
+);
 
-test("BS3 a state of 0.6.12, which has no check, is as good as ever", () => {
+test("BS3 accepts a state file from 0.6.12, which has no checksum", () => {
   const { image, signatures } = stateOf(sealed.index.image, 7);
   const bare = new Map<string, Uint8Array | [number, [string, Uint8Array]][]>([
     ["image", Uint8Array.from(Buffer.from(image, "hex"))],
@@ -153,7 +162,7 @@ const STRANGE: readonly Strange[] = [
   ["BS10", "a socket", socketAt],
   [
     "BS10",
-    "a gigabyte",
+    "a 1 GiB file",
     (path) => {
       writeFileSync(path, "");
       truncateSync(path, 1024 ** 3);
@@ -161,10 +170,10 @@ const STRANGE: readonly Strange[] = [
   ],
 ];
 describe.each([
-  ["state", STATE],
-  ["promise", PROMISE],
-])("a %s", (_, path) => {
-  test.each(STRANGE)("%s that is %s is set aside, without waiting for anybody", (__, ___, make) => {
+  ["state file", STATE],
+  ["upload record", PROMISE],
+])("unexpected file type in place of the %s", (_, path) => {
+  test.each(STRANGE)("%s quarantines %s without blocking", (__, ___, make) => {
     rmSync(at(path), { force: true, recursive: true });
     make(at(path));
     const began = performance.now();
@@ -174,7 +183,7 @@ describe.each([
 });
 
 test.each<readonly [what: string, change: (image: string) => void, missing: boolean]>([
-  ["is not there", (image) => rmSync(image, { recursive: true }), true],
+  ["does not exist", (image) => rmSync(image, { recursive: true }), true],
   [
     "is a file",
     (image) => {
@@ -191,12 +200,12 @@ test.each<readonly [what: string, change: (image: string) => void, missing: bool
     },
     true,
   ],
-])("BS5 a state whose tree %s is reported as missing", (_, change, missing) => {
+])("BS5 reports an image as missing if its tree %s", (_, change, missing) => {
   change(`${world.roots.images}/group/app`);
   expect(start().found).toMatchObject([{ path: "/key/group/app", missing }]);
 });
 
-test("BS6 a promise beside a state, a promise alone, and a temporary of neither", () => {
+test("BS6 recovers an upload record with or without a state file, and deletes temporary files", () => {
   writeFileSync(at(PROMISE), encodePromise(PATH, stateOf(OTHER, 9), "s9", "replace"));
   writeFileSync(at("signatures/key/group/.tmp.app.state.x"), "x");
   expect(start().found).toMatchObject([
@@ -211,21 +220,21 @@ test("BS6 a promise beside a state, a promise alone, and a temporary of neither"
   expect(start().found).toMatchObject([{ committed: null, promised: { stage: "s9" } }]);
 });
 
-test("BS7 a directory that has no state is left alone", () => {
+test("BS7 leaves a directory without a state file untouched", () => {
   mkdirSync(`${world.roots.images}/group/theirs/sub`, { recursive: true });
   const { found, problems } = start();
   expect([found.map(({ path }) => path), problems]).toEqual([["/key/group/app"], []]);
   expect([...world.tree(world.roots.images).keys()]).toContain("group/theirs/sub");
 });
 
-test("BS8 a floor that cannot be read is set aside, and the state stays", () => {
+test("BS8 quarantines an unreadable NAME.floor file and keeps the state file", () => {
   writeFileSync(at("signatures/key/group/app.floor"), "x");
   const { found, problems } = start();
   expect(found).toMatchObject([{ committed: { image: sealed.index.image }, missing: false }]);
   expect(problems).toEqual([expect.stringMatching(/app\.floor cannot be read as a floor; kept as \./)]);
 });
 
-test("BS9 a promise of 0.6.12 for an image called foo.new is that of foo, which it takes it for too", () => {
+test("BS9 reads foo.new.state as the upload record of foo, as 0.6.12 does", () => {
   writeFileSync(
     at("signatures/key/group/foo.new.state"),
     encodeState("/key/group/foo" as VPath, stateOf(OTHER, 9)),
@@ -236,12 +245,12 @@ test("BS9 a promise of 0.6.12 for an image called foo.new is that of foo, which 
   ]);
 });
 
-test("BS11 a second server is told that the database is taken", () => {
+test("BS11 fails recovery with a lock error while another server uses the database", () => {
   start();
   expect(run(world, recoverRequest("r2"))).toMatchObject({ ok: false, code: "locked" });
 });
 
-test("BS14 names that are no names of images are told, and the rest is read", () => {
+test("BS14 reports state files with invalid image names and loads the others", () => {
   const folder = at("signatures/key/group");
   writeFileSync(
     Buffer.concat([Buffer.from(`${folder}/`), Buffer.from([0xff]), Buffer.from(".state")]),
@@ -254,7 +263,7 @@ test("BS14 names that are no names of images are told, and the rest is read", ()
 });
 
 test.each(["a directory", "a link", "a socket"])(
-  "%s at the name of the lock ends the start and is named",
+  "fails startup and names the lock file if it is %s",
   (what) => {
     world.restart();
     rmSync(at("lock"), { force: true });
@@ -266,7 +275,7 @@ test.each(["a directory", "a link", "a socket"])(
   },
 );
 
-test("counters that are a socket are set aside, and the start goes on", () => {
+test("quarantines a socket in place of the transfer counters file, and continues startup", () => {
   rmSync(at("transfer"), { force: true });
   socketAt(at("transfer"));
   expect(start()).toMatchObject({

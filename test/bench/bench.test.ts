@@ -1,3 +1,4 @@
+/** Unit tests of the benchmark harness: statistics, option parsing and the generated tables. No benchmark runs here. */
 import { createHash } from "node:crypto";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -22,7 +23,7 @@ const optionsOf = (...args: readonly string[]) => {
   return parsed.kind === "run" ? parsed.options : parsed;
 };
 
-test("a ratio is the median of rounds, each compared with its own", () => {
+test("computes a ratio for each round and reports the median of the ratios", () => {
   const costs = new Costs();
   for (const seconds of [2, 40, 9]) costs.add("ours", cost(seconds));
   for (const seconds of [1, 10, 3]) costs.add("peer", cost(seconds));
@@ -33,11 +34,11 @@ test("a ratio is the median of rounds, each compared with its own", () => {
   expect(isReached({ ...check, most: 2.9 })).toBe(false);
 });
 
-test("memory counts at its largest", () => {
+test("reports the maximum of all rounds for a memory check", () => {
   expect(measuredOf({ what: "memory", unit: "MiB", most: 150, values: [90, 160, 80] })).toBe(160);
 });
 
-test("a row without its peer stays empty", () => {
+test("prints a ratio as not measured when the baseline tool did not run", () => {
   const costs = new Costs();
   costs.add("ours", cost(1));
   const values = costs.pairs("ours", "rsync", (a, b) => a.seconds / b.seconds);
@@ -45,7 +46,7 @@ test("a row without its peer stays empty", () => {
   expect(targetsOf([row])).toMatch(/\| work +\| time +\| 2 x +\| +\| not measured \|/);
 });
 
-test("rows are chosen by name or by a part of their title", () => {
+test("--only selects benchmarks by ID or by a substring of the title", () => {
   expect(optionsOf("--only", "small,many")).toMatchObject({ rows: new Set(["small", "many"]) });
   expect(optionsOf("--only", "one file")).toMatchObject({ rows: new Set(["large"]) });
   expect(optionsOf("--only", "smal")).toMatchObject({ rows: new Set(["small"]) });
@@ -54,7 +55,7 @@ test("rows are chosen by name or by a part of their title", () => {
   expect(optionsOf("--only", "")).toMatchObject({ kind: "wrong" });
 });
 
-test("options of earlier versions go on working", () => {
+test("accepts --repeat and --small as aliases of --rounds and --quick", () => {
   expect(optionsOf("--repeat", "2", "--small")).toEqual(optionsOf("--rounds", "2", "--quick"));
 });
 
@@ -68,11 +69,11 @@ test.each([
   ["--write-docs", "--quick"],
   ["--write-docs", "--only", "small"],
   ["more"],
-])("%s %s is refused", (...args) => {
+])("rejects the invalid arguments %s %s", (...args) => {
   expect(optionsOf(...args)).toMatchObject({ kind: "wrong" });
 });
 
-test("the marked part of the page has the form that a new run writes", () => {
+test("the generated section of docs/performance.md has the format that --write-docs produces", () => {
   const page = readFileSync("docs/performance.md", "utf8");
   const [, machine = ""] = /^Machine: (.+)\.$/m.exec(page) ?? [];
   const [table = ""] = /^\| Workload [^]*?\n(?=\n)/m.exec(page) ?? [];
@@ -81,7 +82,7 @@ test("the marked part of the page has the form that a new run writes", () => {
   expect(withMeasured(page, measuredText({ machine, rounds, table }))).toBe(page);
 });
 
-test("--write-docs measures what the command on the performance page measures", () => {
+test("--write-docs uses the same options as the command shown in docs/performance.md", () => {
   const [, command = ""] = /^npm run bench -- (.+)$/m.exec(readFileSync("docs/performance.md", "utf8")) ?? [];
   expect(optionsOf("--write-docs")).toEqual({ ...optionsOf(...command.split(" ")), writesDocs: true });
 });
@@ -100,7 +101,7 @@ test("the headline table compares Ciruela with rsync only, including the time to
   ]);
 });
 
-test("figures go between the two marks of the page, again and again", () => {
+test("replaces the text between the markers in docs/performance.md, and throws if a marker is missing", () => {
   const page = readFileSync("docs/performance.md", "utf8");
   const once = withMeasured(page, "first");
   expect(once).toContain("\nfirst\n");
@@ -108,14 +109,14 @@ test("figures go between the two marks of the page, again and again", () => {
   expect(() => withMeasured("no marks", "x")).toThrow("docs/performance.md lacks the line");
 });
 
-test("a figure for comparison has no target and is neither reached nor missed", () => {
+test("prints neither a target nor a verdict for a measurement that has no target", () => {
   const check: Check = { what: "time of aria2c", unit: "x", most: null, values: [2] };
   expect(isReached(check)).toBeNull();
   const row: Row = { id: "x", title: "work", costs: new Costs(), checks: [check] };
   expect(targetsOf([row])).toMatch(/\| work +\| time of aria2c +\| +\| 2\.00 x +\| +\|/);
 });
 
-test("the torrent of the comparison has the pieces of all files in one row", () => {
+test("builds a torrent whose pieces are hashed over the concatenation of all files", () => {
   const folder = mkdtempSync(join(tmpdir(), "ciruela-torrent-"));
   try {
     writeFileSync(join(folder, "b"), "world");

@@ -1,4 +1,7 @@
-/** Servers as processes with empty disks, on 127.0.0.1, 127.0.0.2 and so on or on a network of their own, and the client that uploads to them. */
+/**
+ * A benchmark cluster: real server processes with empty disks, and the client that uploads to them. Servers listen on
+ * 127.0.0.1, 127.0.0.2 and so on, unless the caller supplies a network.
+ */
 import { mkdirSync, writeFileSync } from "node:fs";
 import { basename, join, relative } from "node:path";
 import { freePort, type Place } from "../rig/place.ts";
@@ -19,15 +22,15 @@ import {
 import { type Cost, sumOf } from "./row.ts";
 
 const PEERS_MS_MAX = 60_000;
-const IMAGES_MS_MAX = 600_000; // for a start with a hundred thousand images, or for some hundreds to arrive
-const REST_MS = 300; // what servers finish after the client has ended counts, too
-/** All servers are one cluster, and the client waits until each of them has the image. */
+const IMAGES_MS_MAX = 600_000; // Long enough to start with 100,000 images, or to download several hundred.
+const REST_MS = 300; // Wait this long after the client exits, so that the servers' remaining work is measured too.
+/** Client flags that treat all servers as one cluster and wait until every server has the image. */
 const WAIT = ["--multiple", "--early-timeout", "1h", "--deadline", "1h"];
 
-/** Where programs run and listen. */
+/** The network in which the servers and the client run. */
 export type Network = {
   readonly addressOf: (server: number) => string;
-  /** The command that starts a program there; empty on this machine's own network. */
+  /** Returns the command prefix that runs a process on the given host. It is empty for the loopback network. */
   readonly under: (where: number | "client") => readonly string[];
 };
 
@@ -36,13 +39,13 @@ const LOOPBACK: Network = { addressOf: (server) => `127.0.0.${server}`, under: (
 type Setup = {
   readonly network: Network;
   readonly isClosed: boolean;
-  /** Of the servers' command. */
+  /** Extra command-line options for the servers. */
   readonly options: readonly string[];
-  /** Text of `server.yaml`. */
+  /** Contents of `server.yaml`. */
   readonly settings: string;
-  /** How long after the end of the client the time of servers counts. */
+  /** How long to keep measuring the servers' CPU time after the client exits. */
   readonly restMs: number;
-  /** Another built checkout, whose server and client run; null for this one. */
+  /** Path of another built checkout whose server and client to run, or null for this checkout. */
   readonly checkout: string | null;
 };
 
@@ -63,7 +66,11 @@ export class Cluster extends Servers {
     this.#setup = setup;
   }
 
-  /** @param folder  is made for this cluster alone, with the client's caches */
+  /**
+   * Starts a cluster and waits until all servers know each other.
+   *
+   * @param folder directory to create for this cluster; it also holds the client's caches
+   */
   static async open(folder: string, servers: number, given: Partial<Setup> = {}): Promise<Cluster> {
     const setup = { ...USUAL, ...given };
     const { network, isClosed, settings } = setup;
@@ -80,7 +87,7 @@ export class Cluster extends Servers {
     try {
       await Promise.all(numbers.map((each) => cluster.start(each)));
       await Promise.all(numbers.map((each) => cluster.#knowsPeers(each, servers - 1)));
-      // The first start of a client on a machine may take longer than all others.
+      // Warm up the client, because its first start on a machine can be slower than later ones.
       await cluster.#client(["status", "-i", cluster.key.file, network.addressOf(1)]);
       return cluster;
     } catch (error) {
@@ -89,12 +96,12 @@ export class Cluster extends Servers {
     }
   }
 
-  /** Where a server keeps an image of `/site`. */
+  /** Returns the path of the image `/site/NAME` on a server's disk. */
   imageOf(server: number, name: string): string {
     return join(this.rootOf(server), name);
   }
 
-  /** Uploads a directory to `/site/NAME` of all servers. */
+  /** Uploads a directory to `/site/NAME` on all servers. */
   replace(source: string, name: string, hosts?: readonly string[]): Promise<Cost> {
     return this.#measured(
       ["sync", "-i", this.key.file, ...WAIT, "--replace", `${source}:/site/${name}`],
@@ -102,20 +109,20 @@ export class Cluster extends Servers {
     );
   }
 
-  /** Uploads directories, each to its own name, by one command. */
+  /** Uploads several directories with one client command, each to `/site/` plus its base name. */
   replaceAll(sources: readonly string[], ...options: readonly string[]): Promise<Cost> {
     const uploads = sources.flatMap((source) => ["--replace", `${source}:/site/${basename(source)}`]);
     return this.#measured(["sync", "-i", this.key.file, ...WAIT, ...options, ...uploads]);
   }
 
-  /** The same by one command for each: what all cost together. */
+  /** Uploads several directories with one client command each, and returns the total cost. */
   async replaceEach(sources: readonly string[]): Promise<Cost> {
     const costs: Cost[] = [];
     for (const source of sources) costs.push(await this.replaceAll([source]));
     return sumOf(costs);
   }
 
-  /** Waits until a server has so many images; the seconds that this took. */
+  /** Waits until a server has at least `count` images, and returns the seconds elapsed. */
   async hasImages(server: number, count: number): Promise<number> {
     const begin = performance.now();
     while (((await this.page(server)) as { images: number }).images < count) {
@@ -125,7 +132,7 @@ export class Cluster extends Servers {
     return (performance.now() - begin) / 1_000;
   }
 
-  /** Reads `/site/NAME` of the first server into a new folder. */
+  /** Downloads `/site/NAME` from the first server into a new directory. */
   get(name: string, into: string): Promise<Cost> {
     return this.#measured(["get", "-d", `/site/${name}`, "-o", into], [this.addressOf(1)]);
   }
@@ -135,7 +142,7 @@ export class Cluster extends Servers {
     return this.#measured(["put-file", ...words], hosts);
   }
 
-  /** Starts a server; seconds until it has answered the first request. */
+  /** Starts a server and returns the seconds until it responds to its first request. */
   async start(server: number): Promise<number> {
     const [config, db, host] = [this.configOf(server), this.dbOf(server), this.addressOf(server)];
     const command = serverCommand({ config, db, host, port: this.port, number: server }).map((word) =>
@@ -158,17 +165,17 @@ export class Cluster extends Servers {
     return memoryMiBOf(this.pidOf(server), what);
   }
 
-  /** Of all servers together, so far. */
+  /** Returns the total CPU time that all servers have used so far. */
   processorSeconds(): number {
     return this.started.reduce((sum, each) => sum + processorSecondsOf(this.pidOf(each)), 0);
   }
 
-  /** The same of their main threads. */
+  /** Returns the total CPU time that the servers' main threads have used so far. */
   mainThreadSeconds(): number {
     return this.started.reduce((sum, each) => sum + mainThreadSecondsOf(this.pidOf(each)), 0);
   }
 
-  /** Content that each server has fetched so far. */
+  /** Returns the number of content bytes that each server has downloaded so far. */
   fetchedBytes(): Promise<readonly number[]> {
     return Promise.all(
       this.started.map(async (each) => {
@@ -193,7 +200,7 @@ export class Cluster extends Servers {
     return { ...used, durableSeconds: used.seconds, servers };
   }
 
-  /** A command of the client for the first server, with its environment. */
+  /** Returns the command line and environment that run the client against the first server. */
   client(...words: readonly string[]): readonly [Command, Environment] {
     return this.#commandOf([...words, this.addressOf(1)]);
   }
@@ -212,7 +219,7 @@ export class Cluster extends Servers {
     return checkout === null ? own : join(checkout, "dist/adapters", relative(PROGRAMS, own));
   }
 
-  /** What programs keep between their runs is this cluster's alone. */
+  /** Environment variables that give this cluster its own home directory, so that clusters share no caches. */
   get #home(): Environment {
     const home = this.path("home");
     return { HOME: home, TMPDIR: home, ...(this.#setup.isClosed ? { CIRUELA_CLUSTER: CLUSTER.id } : {}) };

@@ -1,6 +1,7 @@
 /**
- * The Debian example of docs/deploy.md, run for real: a repository of many packages on three servers gets a new package and
- * new index files by `ciruela patch`, and then a second one. What goes over the wire is counted by a relay in front of the first server.
+ * Benchmarks the Debian repository example from docs/deploy.md. It uploads a large repository to three servers, then
+ * twice uses `ciruela patch` to add a package and update the index files. A TCP relay in front of the first server
+ * counts the bytes transferred.
  *
  *   npx tsx test/bench/debian.ts [PACKAGES] [MEAN_BYTES]
  */
@@ -15,10 +16,10 @@ import { openRelay } from "./relay.ts";
 const [packages = 50_000, meanBytes = 24_000] = process.argv.slice(2).map(Number);
 const PACKAGES_FILE = "dists/stable/main/binary-amd64/Packages";
 const SERVERS = [1, 2, 3];
-const APART_MS = 3_000; // a second more than servers keep a replaced tree
+const APART_MS = 3_000; // One second longer than the servers keep a replaced tree.
 const say = (text: string): void => void process.stdout.write(`${text}\n`);
 
-/** Sizes as archives have them: most small, a few many times the mean. */
+/** Returns an exponentially distributed package size: as in a real archive, most are small and a few are very large. */
 function sizeOf(at: number): number {
   const uniform = ((at * 2_654_435_761) % 4_294_967_296) / 4_294_967_296;
   return Math.max(600, Math.round(-Math.log(1 - uniform) * meanBytes));

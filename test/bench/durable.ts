@@ -1,10 +1,10 @@
 /**
- * What it costs that nothing acknowledged is lost: many small images, each of one file, to one server.
+ * Measures the cost of durability by uploading many single-file images to one server.
  *
  *   npx tsx test/bench/durable.ts [IMAGES]
  *
- * Beside it, in the same run, the least that a disk can do for as many: a file written aside and synced, renamed, and
- * its directory synced, one after the other and several at once. Prints, and asserts nothing.
+ * The baseline is the minimum disk work for the same number of files: write a temporary file, fsync it, rename it and
+ * fsync its directory. Both run with 1 to 8 threads. The script prints its results and asserts nothing.
  */
 import { spawn } from "node:child_process";
 import { closeSync, fsyncSync, mkdirSync, openSync, readFileSync, renameSync, writeSync } from "node:fs";
@@ -23,7 +23,7 @@ const images = Number(asked);
 const THREADS = [1, 2, 4, 8];
 const say = (text: string): void => void process.stdout.write(`${text}\n`);
 
-/** Files made durable in one folder, by their number and their new content. Runs in a worker too. */
+/** Durably creates the numbered files from `first` up to `end`. Workers run this function from its source text. */
 function makeDurable(folder: string, first: number, end: number): void {
   mkdirSync(folder, { recursive: true });
   const dir = openSync(folder, "r");
@@ -46,7 +46,7 @@ const { workerData } = require("node:worker_threads");
 (${makeDurable.toString()})(workerData.folder, workerData.first, workerData.end);
 `;
 
-/** Seconds for all images by so many threads, each in a folder of its own. */
+/** Returns the seconds that `threads` workers need to durably write one file per image, each in its own directory. */
 async function secondsOfDisk(folder: string, threads: number): Promise<number> {
   const before = performance.now();
   const each = Math.ceil(images / threads);
@@ -64,7 +64,7 @@ async function secondsOfDisk(folder: string, threads: number): Promise<number> {
   return (performance.now() - before) / 1_000;
 }
 
-/** Seconds of one client that brings all images at once. */
+/** Returns the seconds that one client command needs to upload all images. */
 async function secondsOfUploads(rig: Rig, name: string): Promise<number> {
   const words = Array.from({ length: images }, (_, at) => {
     const source = plant(rig.path(`source-${at}`), { file: `content ${at}` });
@@ -76,7 +76,9 @@ async function secondsOfUploads(rig: Rig, name: string): Promise<number> {
   return (performance.now() - before) / 1_000;
 }
 
-/** System calls that wait for the disk, of a process, while something goes on. */
+/**
+ * Counts a process's fsync, fdatasync and syncfs calls while `during` runs. Returns null if strace is not installed.
+ */
 async function syncsOf(pid: number, file: string, during: () => Promise<unknown>): Promise<number | null> {
   const words = ["-f", "-qq", "-p", String(pid), "-e", "trace=fsync,fdatasync,syncfs", "-o", file];
   const strace = spawn("strace", words, { stdio: ["ignore", "ignore", "inherit"] });

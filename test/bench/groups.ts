@@ -1,4 +1,7 @@
-/** All rows, in the order in which they are measured: the longest last, so that it gets the time that is left. */
+/**
+ * All benchmark workloads, in the order in which they run. The slowest is last, so that it gets whatever remains of the
+ * time budget.
+ */
 import type { Group } from "./row.ts";
 import { besideRows } from "./rows/beside.ts";
 import { closedRows } from "./rows/closed.ts";

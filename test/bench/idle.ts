@@ -1,10 +1,10 @@
 /**
- * What a cluster costs that has nothing to do: three servers with ten images, at rest.
+ * Measures the resource usage of an idle cluster: three servers with ten images.
  *
  *   npx tsx test/bench/idle.ts [SECONDS]
  *
- * Processor time is of the processes themselves, without anybody looking on; after that, for as long again, `strace`
- * counts datagrams and new connections. Prints, and asserts nothing.
+ * CPU time is measured first, without tracing. `strace` then counts datagrams and new connections for the same
+ * duration. The script prints its results and asserts nothing.
  */
 import { spawn } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
@@ -16,11 +16,11 @@ import { plant, Rig } from "../rig/rig.ts";
 const SERVERS = [1, 2, 3];
 const IMAGES = 10;
 const SETTLE_MS = 15_000;
-const TICKS_PER_SECOND = 100; // USER_HZ of Linux
+const TICKS_PER_SECOND = 100; // USER_HZ on Linux
 const [seconds = 60] = process.argv.slice(2).map(Number);
 const say = (text: string): void => void process.stdout.write(`${text}\n`);
 
-/** Seconds of processor time that a process has had, in user mode and in the system. */
+/** Returns the user and system CPU time that a process has used, in seconds. */
 function cpuSecondsOf(pid: number): number {
   const fields = readFileSync(`/proc/${pid}/stat`, "latin1")
     .replace(/^.*\) /s, "")
@@ -34,7 +34,10 @@ function residentMiB(pid: number): number {
 
 type Calls = { readonly datagrams: number; readonly connections: number; readonly accepted: number };
 
-/** System calls of a process for a while. */
+/**
+ * Traces a process for the measurement period, and counts the datagrams it sends and the connections it opens or
+ * accepts.
+ */
 async function callsOf(pid: number, file: string): Promise<Calls> {
   const traced = "trace=sendmsg,sendmmsg,sendto,connect,accept4";
   const strace = spawn("strace", ["-f", "-qq", "-p", String(pid), "-e", traced, "-o", file], {

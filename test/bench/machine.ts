@@ -1,11 +1,15 @@
-/** What the figures were taken on, in one line. */
+/** Describes the hardware and software on which the benchmarks run. */
 import { spawnSync } from "node:child_process";
 import { cpus, loadavg, release, totalmem } from "node:os";
 import { has } from "./process.ts";
 
 const PROGRAMS = ["cp", "tar", "rsync", "b2sum", "casync", "aria2c", "sshfs"];
 
-/** @param folder  on the file system that is measured */
+/**
+ * Returns a one-line description of this machine.
+ *
+ * @param folder any directory on the file system being measured
+ */
 export function machineOf(folder: string): string {
   const processors = cpus();
   const [system = "", size = ""] =

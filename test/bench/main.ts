@@ -1,6 +1,6 @@
 /**
- * Ours beside the tools that people would use instead, as whole processes on one machine, in one run: see `--help`.
- * Prints and asserts nothing.
+ * Entry point of `npm run bench`. Compares Ciruela with alternative tools by running each as a separate process on this
+ * machine; see `--help`. It prints the results, and a missed target does not fail the run.
  */
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
@@ -72,11 +72,13 @@ function measure(group: Group, folder: string, options: Options): Promise<readon
   });
 }
 
-/** Without a number of rounds, those that would end too late are left out, after the first few. */
+/**
+ * Yields round numbers. Without `--rounds`, it skips rounds that would exceed the time budget once the minimum has run.
+ */
 function* roundsOf(ids: readonly string[], asked: number | null): Iterable<number> {
   let longestMs = 0;
   for (let round = 0; round < (asked ?? ROUNDS); round++) {
-    const start = performance.now(); // since this process began
+    const start = performance.now(); // Milliseconds since this process started.
     if (asked === null && round >= ROUNDS_LEAST && start + longestMs > MINUTES * 60_000) return;
     process.stderr.write(`${ids.join(", ")}: round ${round + 1}\n`);
     yield round;

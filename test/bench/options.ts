@@ -1,4 +1,4 @@
-/** Options of `npm run bench`. */
+/** Parses the command-line options of `npm run bench`. */
 import { existsSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
@@ -14,9 +14,9 @@ export const MINUTES = 20;
 export const QUICK = 40;
 
 export type Options = {
-  /** Null: `ROUNDS`, fewer of the longest rows when all would take more than `MINUTES`. */
+  /** Rounds per benchmark. Null means `ROUNDS`, reduced for slow benchmarks if the run would exceed `MINUTES`. */
   readonly rounds: number | null;
-  /** Ids of rows. */
+  /** IDs of the selected benchmarks. */
   readonly rows: ReadonlySet<string>;
   readonly scale: number;
   readonly files: number | null;
@@ -24,7 +24,7 @@ export type Options = {
   readonly before: string | null;
   readonly json: boolean;
   readonly writesDocs: boolean;
-  /** Existing folder in which a temporary one is made. */
+  /** An existing directory in which to create the temporary work directory. */
   readonly parent: string;
 };
 
@@ -131,7 +131,7 @@ function valuesOf(args: readonly string[]) {
   }
 }
 
-/** Rows whose name is one of the words, or whose title contains it; a text that says what is wrong. */
+/** Returns the IDs of the benchmarks that `--only` selects by ID or title substring, or an error message. */
 function rowsOf(only: string | undefined): ReadonlySet<string> | string {
   const words = only === undefined ? [""] : only.split(",").map((each) => each.trim());
   const found = new Set<string>();

@@ -1,4 +1,4 @@
-/** The part of docs/performance.md that `npm run bench -- --write-docs` writes. */
+/** Generates the results section of docs/performance.md for `npm run bench -- --write-docs`. */
 import { readFileSync, writeFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 
@@ -6,14 +6,14 @@ const PAGE = fileURLToPath(new URL("../../docs/performance.md", import.meta.url)
 const BEGIN = "<!-- measured: written by `npm run bench -- --write-docs` -->\n";
 const END = "<!-- end of what is measured -->\n";
 
-/** The workloads in the table of the performance page, and the number of rounds of each. */
+/** IDs of the benchmarks that appear in the table in docs/performance.md. */
 export const HEADLINE_ROWS = "first,changed,large,small";
 export const HEADLINE_ROUNDS = 3;
 
 export type Measured = {
   readonly machine: string;
   readonly rounds: number;
-  /** A Markdown table. */
+  /** The results, formatted as a Markdown table. */
   readonly table: string;
 };
 
@@ -22,7 +22,7 @@ export function measuredText({ machine, rounds, table }: Measured): string {
   return [`\`\`\`sh\n${command}\n\`\`\``, table.trim(), `Machine: ${machine}.`].join("\n\n");
 }
 
-/** @returns the page with another text between the two marks */
+/** Returns `page` with the text between the `BEGIN` and `END` markers replaced by `text`. */
 export function withMeasured(page: string, text: string): string {
   const from = page.indexOf(BEGIN);
   const end = page.indexOf(END, from);

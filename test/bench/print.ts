@@ -1,9 +1,9 @@
-/** Results as tables that read well at a terminal and in docs/performance.md, and as JSON. */
+/** Formats benchmark results as JSON, and as Markdown tables that are also readable in a terminal. */
 import { type Check, type Cost, isReached, measuredOf, median, OURS, type Row } from "./row.ts";
 
 type Cells = readonly string[];
 
-/** Every ratio with its target. */
+/** Formats a table that compares each measurement with its target. */
 export function targetsOf(rows: readonly Row[]): string {
   const lines = rows.flatMap(({ title, checks }) =>
     checks.map((check, at): Cells => {
@@ -20,7 +20,7 @@ export function targetsOf(rows: readonly Row[]): string {
   return tableOf(["Work", "What is compared", "At most", "Measured", "Reached"], lines);
 }
 
-/** What each tool cost. */
+/** Formats a table of each tool's elapsed time, CPU time and peak memory. */
 export function costsOf(rows: readonly Row[]): string {
   const lines = rows.flatMap(({ title, costs }) =>
     costs.tools.map((tool, at): Cells => {
@@ -48,7 +48,7 @@ export function costsOf(rows: readonly Row[]): string {
   return tableOf(["Work", "Program", "Rounds", ...head], lines);
 }
 
-/** Ciruela beside rsync, for the performance page. Times include flushing the copy to disk. */
+/** Formats the comparison of Ciruela and rsync for docs/performance.md. Times include flushing the copy to disk. */
 export function headlineOf(rows: readonly Row[]): string {
   const lines = rows.flatMap(({ title, costs }) =>
     [OURS, ...costs.tools.filter((tool) => tool.startsWith("rsync"))].map((tool, at): Cells => {

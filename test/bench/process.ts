@@ -1,29 +1,40 @@
-/** Runs programs and says what they cost: time, processor time and memory, with all that they start themselves. */
+/**
+ * Runs child processes and measures their elapsed time, CPU time and peak memory, including those of their descendants.
+ */
 import { type ChildProcess, spawn, spawnSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 
-const TICKS_PER_SECOND = 100; // USER_HZ of Linux
-const LOOK_MS = 10; // between looks at memory, at first
-const LOOK_SHARE = 0.02; // of the time so far. VmHWM only grows: only what a process takes at its very end is missed
-const SAID_MAX = 4096; // characters of an error, from its end
+const TICKS_PER_SECOND = 100; // USER_HZ on Linux
+const LOOK_MS = 10; // Initial interval between samples of memory usage.
+/**
+ * The sampling interval grows to this fraction of the elapsed time. VmHWM never decreases, so only a peak just before
+ * exit is missed.
+ */
+const LOOK_SHARE = 0.02;
+const SAID_MAX = 4096; // Number of trailing characters of stderr to include in an error.
 
 export type Used = {
   readonly seconds: number;
-  /** Processor time of the program and of all that it has waited for. */
+  /** CPU time of the process and of all descendants that it has waited for. */
   readonly processorSeconds: number;
-  /** Of the largest single process. */
+  /** Peak resident memory of the largest single process in the process tree. */
   readonly peakMiB: number;
 };
 
 export type Command = readonly [program: string, ...words: string[]];
 export type Environment = Readonly<Record<string, string | undefined>>;
 
-/** All programs get the same: variables such as NODE_EXTRA_CA_CERTS make each Node slower. */
+/**
+ * A minimal environment shared by all measured processes. Variables such as NODE_EXTRA_CA_CERTS would slow down Node's
+ * start.
+ */
 export const ENVIRONMENT: Environment = { PATH: process.env["PATH"], LC_ALL: "C" };
 
 const running = new Set<ChildProcess>();
 
-/** Runs a program to its end. Any status but 0 is an error with what the program wrote to stderr. */
+/**
+ * Runs a command and returns its resource usage. Throws an error that includes stderr unless it exits with status 0.
+ */
 export async function run(command: Command, more: Environment = {}): Promise<Used> {
   const [program, ...words] = command;
   const before = processorSecondsOfEnded();
@@ -59,7 +70,7 @@ export async function run(command: Command, more: Environment = {}): Promise<Use
   }
 }
 
-/** Starts a program that runs until `end`; its log goes to a file. */
+/** Starts a background process whose stderr goes to the file descriptor `log`. Stop it with `end`. */
 export function start(command: Command, log: number, more: Environment): ChildProcess {
   const [program, ...words] = command;
   const child = spawn(program, words, {
@@ -78,14 +89,14 @@ export async function end(child: ChildProcess, signal: NodeJS.Signals = "SIGKILL
   await ended;
 }
 
-/** Kills what was started and has not ended, each with its process group. */
+/** Kills the process group of every child that is still running. */
 export function endAll(): void {
   for (const { pid } of running)
     if (pid !== undefined) {
       try {
         process.kill(-pid, "SIGKILL");
       } catch {
-        // It has ended meanwhile.
+        // The process has already exited.
       }
     }
 }
@@ -94,7 +105,7 @@ export function has(program: string): boolean {
   return spawnSync("sh", ["-c", 'command -v "$1"', "sh", program]).status === 0;
 }
 
-/** Processor time that a running process has had so far, with its ended children. */
+/** Returns the CPU time that a running process and its exited children have used so far. */
 export function processorSecondsOf(pid: number): number {
   return ticksOf(readFileSync(`/proc/${pid}/stat`, "latin1"), 11, 15) / TICKS_PER_SECOND;
 }
@@ -103,18 +114,20 @@ export function mainThreadSecondsOf(pid: number): number {
   return ticksOf(readFileSync(`/proc/${pid}/task/${pid}/stat`, "latin1"), 11, 13) / TICKS_PER_SECOND;
 }
 
-/** A size of a running process: the most that it ever had in memory, or what it has now. */
+/** Returns the peak (VmHWM) or current (VmRSS) resident memory of a running process. */
 export function memoryMiBOf(pid: number, what: "VmHWM" | "VmRSS"): number {
   const status = readFileSync(`/proc/${pid}/status`, "latin1");
   return Number(new RegExp(`${what}:\\s+([0-9]+) kB`).exec(status)?.[1] ?? 0) / 1024;
 }
 
-/** Processor time of all children of this process that have ended, and of theirs. */
+/** Returns the CPU time of all exited children of this process, including their descendants. */
 function processorSecondsOfEnded(): number {
   return ticksOf(readFileSync("/proc/self/stat", "latin1"), 13, 15) / TICKS_PER_SECOND;
 }
 
-/** Sum of some fields of /proc/PID/stat, counted from behind the name, which may have spaces. */
+/**
+ * Sums a range of fields of /proc/PID/stat. Fields are counted from after the command name, which may contain spaces.
+ */
 function ticksOf(stat: string, from: number, end: number): number {
   const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
   return fields.slice(from, end).reduce((sum, each) => sum + Number(each), 0);
@@ -126,7 +139,7 @@ function peakMiBOfTree(pid: number | undefined): number {
     const children = readFileSync(`/proc/${pid}/task/${pid}/children`, "latin1").split(" ").filter(Boolean);
     return Math.max(memoryMiBOf(pid, "VmHWM"), ...children.map((each) => peakMiBOfTree(Number(each))));
   } catch {
-    return 0; // it has ended meanwhile
+    return 0; // The process has already exited.
   }
 }
 

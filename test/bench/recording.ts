@@ -1,7 +1,7 @@
 /**
- * What the recording of a server's last minutes costs. A real server records two uploads with `--record`; then the kernel takes the
- * same events in this process, in turns with and without the recorder. The difference is compared with the processor time that the
- * server took for the uploads.
+ * Measures the CPU overhead of the event recorder, which keeps a server's last few minutes. A real server records two
+ * uploads with `--record`. This process then replays those events through the kernel, alternately with and without the
+ * recorder, and compares the difference with the server's CPU time for the uploads.
  *
  *   npx tsx test/bench/recording.ts [ROUNDS]
  */
@@ -22,11 +22,11 @@ import { openWorkplace } from "./workplace.ts";
 
 const FILES = 10_000;
 const LARGE_BYTES = 300 * 1024 * 1024;
-const EVENTS_AT_ONCE = 200; // then what the recorder has compressed is taken
+const EVENTS_AT_ONCE = 200; // Yield after this many events, so that the recorder's compressed output is consumed.
 
 const [rounds = 9] = process.argv.slice(2).map(Number);
 
-/** Processor time in milliseconds. */
+/** Replays the recorded events and returns the CPU time used, in milliseconds. */
 async function timeOf(parts: readonly Uint8Array[], isRecorded: boolean): Promise<number> {
   const before = nothingBefore();
   let machine: Machine | null = null;
@@ -71,11 +71,11 @@ const uploads = {
 let serverMs = 0;
 for (const [at, source] of Object.values(uploads).entries())
   serverMs += ((await cluster.replace(source, `image-${at}`)).servers?.processorSeconds ?? 0) * 1_000;
-await cluster.stop(1, "SIGTERM"); // it writes the rest
+await cluster.stop(1, "SIGTERM"); // SIGTERM makes the server flush the rest of its recording.
 
 const parts = parseRecording(readFileSync(file)).parts.map((part) => inflateRawSync(part));
 const differences: number[] = [];
-await timeOf(parts, true); // compiles
+await timeOf(parts, true); // Warm up the JIT compiler.
 for (let round = 0; round < rounds; round++) {
   const first = await timeOf(parts, round % 2 === 0);
   const second = await timeOf(parts, round % 2 === 1);

@@ -1,8 +1,8 @@
-/** Passes connections on to a server, and counts their bytes. */
+/** A TCP relay that forwards connections to a server and counts the bytes in each direction. */
 import { connect, createServer } from "node:net";
 
 export type Relay = {
-  /** So far, from clients and to them. */
+  /** Total bytes that clients have sent and received through the relay. */
   readonly counted: { sent: number; received: number };
   close(): void;
 };

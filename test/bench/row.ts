@@ -1,4 +1,7 @@
-/** A row of the table: what each tool cost in each round, and the ratios that have a target. */
+/**
+ * The data model of the benchmarks. A "row" is one benchmark: each tool's cost in each round, and the measurements that
+ * are compared with targets. `Cost` and `Check` appear in the `--json` output, so their field names must not change.
+ */
 import type { Used } from "./process.ts";
 
 export const OURS = "ciruela sync";
@@ -6,23 +9,24 @@ export const OURS = "ciruela sync";
 export const BEFORE = "the other checkout";
 
 export type Cost = {
-  /** Until the program has ended. */
+  /** Elapsed time until the process exits. */
   readonly seconds: number;
-  /** Until the copy is on the disk: with `sync -f` after programs that do not see to it themselves. */
+  /** Elapsed time until the copy is durable. Includes a `sync -f` for tools that do not flush to disk themselves. */
   readonly durableSeconds: number;
-  /** Of the program that is started: ours is the client. */
+  /** CPU time of the command that was run. For Ciruela, this is the client. */
   readonly processorSeconds: number;
   readonly peakMiB: number;
-  /** Of all servers together, and the most of one. */
+  /** Total CPU time of all servers and the highest peak memory of any server, or null if no server was measured. */
   readonly servers: { readonly processorSeconds: number; readonly peakMiB: number } | null;
 };
 
+/** A measurement, and the target that it is compared with. */
 export type Check = {
   readonly what: string;
   readonly unit: "x" | "s" | "MiB" | "%" | "ms" | "kB" | "calls";
-  /** Null: a figure for comparison, without a target. */
+  /** The target, as an upper limit. Null for a measurement that is reported only for comparison. */
   readonly most: number | null;
-  /** One value a round; none when a tool of the comparison is not installed. */
+  /** One value per round. Empty if a tool needed for the comparison is not installed. */
   readonly values: readonly number[];
 };
 
@@ -33,32 +37,32 @@ export type Row = {
   readonly checks: readonly Check[];
 };
 
-/** What a group of rows is given. */
+/** The settings and work directory that a group of benchmarks runs with. */
 export type Place = {
-  /** A folder of its own, which is removed at the end of the run. */
+  /** The group's private directory, which is deleted when the run ends. */
   readonly folder: string;
-  /** Sizes are divided by it. */
+  /** Divisor applied to all workload sizes; greater than 1 with `--quick`. */
   readonly scale: number;
-  /** Of the large directory that is updated; null for the usual number. */
+  /** Number of files in the large-directory update benchmarks, or null for the default. */
   readonly files: number | null;
-  /** Of the file that goes to a swarm; null for the usual size. */
+  /** Size of the file in the swarm benchmarks, or null for the default. */
   readonly megabytes: number | null;
-  /** Another built checkout that runs in turns with this one; null for none. */
+  /** Path of another built checkout to compare with in alternating runs, or null. */
   readonly before: string | null;
-  /** Whether a row of the group was asked for. */
+  /** Returns true if the user selected the benchmark with this ID. */
   wants(id: string): boolean;
-  /** Numbers of the rounds, from 0. */
+  /** Yields the numbers of the rounds to run, starting at 0. */
   rounds(): Iterable<number>;
 };
 
-/** Rows that are measured together, because one needs what another has made. */
+/** Benchmarks that run together because they share their setup. */
 export type Group = {
-  /** Titles by id, in the order of the table. */
+  /** Maps each benchmark's ID to its title, in display order. */
   readonly rows: Readonly<Record<string, string>>;
   measure(place: Place): Promise<readonly Row[]>;
 };
 
-/** What tools cost, a list of rounds for each. */
+/** Collects each tool's cost for every round. */
 export class Costs {
   readonly #rounds = new Map<string, Cost[]>();
 
@@ -75,9 +79,9 @@ export class Costs {
   }
 
   /**
-   * Compares two tools round by round: what disturbs one disturbs its neighbour.
+   * Compares two tools round by round, because background load affects adjacent runs similarly.
    *
-   * @returns one value a round; none when one of the tools was not measured
+   * @returns one value per round, or an empty list if either tool was not measured
    */
   pairs(tool: string, peer: string, value: (ours: Cost, theirs: Cost) => number): readonly number[] {
     const peers = this.of(peer);
@@ -92,7 +96,7 @@ export function costOf(used: Used): Cost {
   return { ...used, durableSeconds: used.seconds, servers: null };
 }
 
-/** Of commands that ran one after the other, with servers. */
+/** Returns the total cost of commands that ran sequentially against servers. */
 export function sumOf(costs: readonly Cost[]): Cost {
   const sum = (value: (cost: Cost) => number): number => costs.reduce((all, cost) => all + value(cost), 0);
   const most = (value: (cost: Cost) => number): number => Math.max(...costs.map(value));
@@ -105,7 +109,7 @@ export function sumOf(costs: readonly Cost[]): Cost {
   };
 }
 
-/** Processor time of a client and its servers. */
+/** Returns the combined CPU time of the client and its servers. */
 export function allProcessorSeconds(cost: Cost): number {
   return cost.processorSeconds + (cost.servers?.processorSeconds ?? 0);
 }
@@ -114,7 +118,7 @@ export function serverSeconds(cost: Cost): number {
   return cost.servers?.processorSeconds ?? Number.NaN;
 }
 
-/** The bound that every row has, of the client and of each server. */
+/** Returns the check that neither the client nor any server exceeds 150 MiB of memory. */
 export function memoryCheck(costs: Costs, tools: readonly string[] = [OURS]): Check {
   const values = tools.flatMap((tool) =>
     costs.of(tool).map((cost) => Math.max(cost.peakMiB, cost.servers?.peakMiB ?? 0)),
@@ -122,7 +126,7 @@ export function memoryCheck(costs: Costs, tools: readonly string[] = [OURS]): Ch
   return { what: "peak memory of the client and of each server", unit: "MiB", most: 150, values };
 }
 
-/** Of a memory check the most counts, of all others the median. */
+/** Aggregates a check's values: the maximum for memory, and the median for everything else. */
 export function measuredOf(check: Check): number | null {
   if (check.values.length === 0) return null;
   return check.unit === "MiB" ? Math.max(...check.values) : median(check.values);

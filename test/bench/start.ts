@@ -1,6 +1,6 @@
 /**
- * How long it takes until `ciruela --help` has ended, against a Node that does nothing. The two take turns, so that what
- * else the machine does meets both.
+ * Measures the start-up time of `ciruela --help` and similar commands, compared with an empty Node process. The
+ * commands alternate, so that background load affects them equally.
  *
  *   npx tsx test/bench/start.ts [ROUNDS]
  */
@@ -24,7 +24,7 @@ for (let round = 0; round <= rounds; round++)
     const before = performance.now();
     const { status } = spawnSync(process.execPath, args, { stdio: "ignore" });
     if (status !== 0) throw new Error(`${name} ended with ${status}`);
-    if (round > 0) times.get(name)?.push(performance.now() - before); // the first one reads from the disk
+    if (round > 0) times.get(name)?.push(performance.now() - before); // Discard round 0, which warms the page cache.
   }
 
 const quantile = (sorted: readonly number[], share: number): number =>

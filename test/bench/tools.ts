@@ -1,4 +1,4 @@
-/** The tools that people copy directories with, as commands. */
+/** Command lines for the standard copy tools (cp, tar and rsync) that serve as baselines. */
 import { mkdirSync } from "node:fs";
 import { type Command, has, run } from "./process.ts";
 import { type Cost, costOf } from "./row.ts";
@@ -7,7 +7,7 @@ import { settle } from "./tree.ts";
 export type Tool = {
   readonly name: string;
   readonly program: string;
-  /** Whether it ends only when the copy is on the disk; else `sync -f` is timed after it. */
+  /** True if the tool flushes the copy to disk before it exits. Otherwise, we time a `sync -f` afterwards. */
   readonly syncs: boolean;
   command(source: string, target: string): Command;
 };
@@ -46,7 +46,7 @@ export const RSYNC_FSYNC: Tool = {
 
 export const COPY_TOOLS: readonly Tool[] = [CP, TAR, RSYNC, RSYNC_FSYNC];
 
-/** A new tree whose unchanged files are links to those of the copy before. */
+/** Returns an rsync tool that creates a new tree and hard-links unchanged files to `copyBefore`. */
 export function linkingTool(copyBefore: string): Tool {
   return {
     name: "rsync -a --link-dest",
@@ -64,7 +64,7 @@ export function isInstalled({ program }: Pick<Tool, "program">): boolean {
   return known;
 }
 
-/** Copies a source with a tool that is installed. */
+/** Copies `source` to `target` and returns the cost. The tool must be installed. */
 export async function copy(tool: Tool, source: string, target: string): Promise<Cost> {
   mkdirSync(target, { recursive: true });
   await settle(source);

@@ -1,4 +1,4 @@
-/** Source trees of given sizes and seeds, and the proof that a copy is like its source. */
+/** Generates deterministic source trees for the benchmarks, and verifies that a copy matches its source. */
 import { closeSync, mkdirSync, openSync, writeFileSync, writeSync } from "node:fs";
 import { join } from "node:path";
 import { run } from "./process.ts";
@@ -8,7 +8,7 @@ const FILES_A_FOLDER = 200;
 const CHANGED_ONE_OF = 100;
 const PART_BYTES = 1 << 20;
 
-/** Bytes that do not compress and differ from seed to seed. */
+/** Returns incompressible pseudo-random bytes determined by `seed`. */
 export function randomBytes(length: number, seed: number): Uint8Array {
   const words = new Uint32Array(Math.ceil(length / 4));
   let state = Math.imul(seed + 1, 0x9e3779b1) >>> 0;
@@ -27,12 +27,12 @@ export function makeSmallFiles(folder: string, count: number): string {
   return folder;
 }
 
-/** Gives one file of a hundred another content. */
+/** Rewrites every hundredth file with new content. */
 export function changeSmallFiles(folder: string, count: number, version: number): void {
   for (let file = 0; file < count; file += CHANGED_ONE_OF) writeSmallFile(folder, file, version);
 }
 
-/** Folders `PREFIX-N` with one short file, another one in each. */
+/** Creates `count` directories named `PREFIX-N`, each containing one short file with unique content. */
 export function makeTinySources(prefix: string, count: number): readonly string[] {
   return Array.from({ length: count }, (_, at) => {
     const folder = `${prefix}-${at}`;
@@ -42,7 +42,7 @@ export function makeTinySources(prefix: string, count: number): readonly string[
   });
 }
 
-/** Files of different versions have no block in common. */
+/** Creates a directory containing one large file. Files of different versions share no blocks. */
 export function makeLargeFile(folder: string, bytes: number, version = 0): string {
   mkdirSync(folder, { recursive: true });
   const file = openSync(join(folder, "large"), "w");
@@ -52,7 +52,7 @@ export function makeLargeFile(folder: string, bytes: number, version = 0): strin
   return folder;
 }
 
-/** Before each measurement: nothing waits for the disk, and the source is in memory. */
+/** Prepares for a measurement by flushing pending writes and loading the source into the page cache. */
 export async function settle(source: string): Promise<void> {
   await run(["sync", "-f", source]);
   await run(["sh", "-c", 'tar -C "$1" -cf - . | cat >/dev/null', "sh", source]);

@@ -1,4 +1,7 @@
-/** The one folder in which everything is measured, and its end: nothing stays behind, whatever ends the run. */
+/**
+ * Creates the temporary directory in which all benchmarks run, and cleans up files and processes on exit or
+ * interruption.
+ */
 import { spawnSync } from "node:child_process";
 import { mkdtempSync } from "node:fs";
 import { join } from "node:path";
@@ -8,9 +11,10 @@ import { endAll } from "./process.ts";
 const STATUS_OF = { SIGHUP: 129, SIGINT: 130, SIGTERM: 143 } as const;
 
 /**
- * Makes a folder that is removed, with all processes, when this process ends or is told to.
+ * Creates the work directory. When this process exits or is interrupted, its children are killed and the directory is
+ * deleted.
  *
- * @returns null when no folder can be made in the parent
+ * @returns null if no directory can be created in `parent`
  */
 export function openWorkplace(parent: string): string | null {
   let folder: string;
@@ -27,8 +31,8 @@ export function openWorkplace(parent: string): string | null {
 function close(folder: string): void {
   endAll();
   killAll();
-  // A killed process may still finish a system call that makes a file: then `rm` is repeated.
-  // It has a session of its own, so that a second Ctrl-C does not end it.
+  // Retry `rm`, because a killed process may still complete a system call that creates a file. Run it under `setsid`,
+  // so that a second Ctrl-C does not interrupt it.
   const remove = 'for each in 1 2 3 4 5; do rm -rf "$1" && break; sleep 1; done';
   spawnSync("setsid", ["-w", "sh", "-c", remove, "sh", folder], { stdio: "ignore" });
 }

@@ -1,11 +1,14 @@
-/** `--confirm all` counts servers that others list and have never heard; and what is told of servers that lack the image. */
+/**
+ * Tests that `--confirm all` also waits for servers that peers list but have never seen, and that the uploader reports
+ * why a server does not have the image.
+ */
 import { expect, test } from "vitest";
 import type { Address, ConnId, MachineId } from "../../kernel/ids.ts";
 import type { Report } from "../../kernel/report.ts";
 import { succeeded } from "../../kernel/client/uploader.ts";
 import { ADDRESSES, Bench } from "./bench.ts";
 
-const INDEX = new Uint8Array(3); // as it is sealed
+const INDEX = new Uint8Array(3); // the index text that the test bench produces
 const THIRD = "10.0.0.3:1" as Address;
 const [FIRST, SECOND] = ADDRESSES as [Address, Address];
 const idOf = (number: number): string => String(number).padStart(32, "0");
@@ -13,7 +16,7 @@ const idOf = (number: number): string => String(number).padStart(32, "0");
 type Page = object | null;
 type Around = (address: Address, path: string) => Page | undefined;
 
-/** Both servers that the user knows say that they hold the image. */
+/** Returns a test bench in which both entry points have confirmed the image. `around` overrides their status pages. */
 function confirmed(around: Around): Bench {
   const bench = new Bench(["a"], [], 0, "all");
   const usual = bench.around;
@@ -31,7 +34,7 @@ const NEVER_HEARD = { addr: THIRD, name: "node3", since: null };
 const finished = ({ reports }: Bench) =>
   reports.find((each): each is Extract<Report, { type: "finished" }> => each.type === "finished");
 
-test("a server that is listed and was never heard keeps it open until the deadline, and is named", () => {
+test("waits until the deadline for a listed server that was never seen, and reports it as missing", () => {
   const bench = confirmed((address, path) =>
     address === THIRD ? null : path === "/status/" ? listing([NEVER_HEARD]) : undefined,
   );
@@ -46,7 +49,7 @@ test("a server that is listed and was never heard keeps it open until the deadli
   });
 });
 
-test("when its line has left the list, the others are all", () => {
+test("succeeds once the silent server is removed from the peer lists", () => {
   let listed = true;
   const bench = confirmed((address, path) =>
     address === THIRD ? null : path === "/status/" ? listing(listed ? [NEVER_HEARD] : []) : undefined,
@@ -58,7 +61,7 @@ test("when its line has left the list, the others are all", () => {
   expect([bench.stopped, succeeded(bench.state)]).toEqual([true, true]);
 });
 
-test("one that comes is asked itself whether it holds the image", () => {
+test("requests a confirmation directly from a silent server that comes online", () => {
   let isUp = false;
   const bench = confirmed((address, path) => {
     if (path !== "/status/") return address === THIRD && !isUp ? null : undefined;
@@ -66,7 +69,7 @@ test("one that comes is asked itself whether it holds the image", () => {
     return isUp ? { machine_id: idOf(3), hostname: "n3", ...listing([]) } : null;
   });
   isUp = true;
-  // The others have not heard it yet when they are asked next.
+  // In the next survey, the other servers still report the third one as silent.
   const before = bench.around;
   bench.around = (address, path) =>
     address !== THIRD && path === "/status/" ? listing([NEVER_HEARD]) : before(address, path);
@@ -78,9 +81,9 @@ test("one that comes is asked itself whether it holds the image", () => {
 });
 
 test.each([
-  ["a second address of a server that is counted", { machine_id: idOf(1) }, { site: {} }],
-  ["a server without the directory", { machine_id: idOf(3) }, { other: {} }],
-])("%s does not count", (_, status, configs) => {
+  ["a second address of a server that has confirmed", { machine_id: idOf(1) }, { site: {} }],
+  ["a server that does not have the base directory", { machine_id: idOf(3) }, { other: {} }],
+])("does not wait for %s", (_, status, configs) => {
   const bench = confirmed((address, path) => {
     if (path === "/status/" && address === FIRST) return { machine_id: idOf(1), ...listing([NEVER_HEARD]) };
     if (address !== THIRD) return undefined;
@@ -89,7 +92,7 @@ test.each([
   expect([bench.stopped, succeeded(bench.state)]).toEqual([true, true]);
 });
 
-test("of two servers with one machine id each has to say itself that it holds the image", () => {
+test("requires a separate confirmation from each of two servers that share a machine ID", () => {
   const runAt = (address: Address) => ({ machine_id: idOf(2), run: address, ...listing([]) });
   const others = { [idOf(2)]: { addr: SECOND }, [idOf(3)]: { addr: THIRD } };
   const bench = confirmed((address, path) => {
@@ -102,7 +105,7 @@ test("of two servers with one machine id each has to say itself that it holds th
   expect([bench.stopped, succeeded(bench.state)]).toEqual([true, true]);
 });
 
-test("a server that has an upload alone names the others that it lists, however soon that ends", () => {
+test("reports the silent peers of the only accepting server, even if the upload finishes immediately", () => {
   const bench = new Bench(["a"]);
   const [first, second] = bench.asked.map(({ conn }) => conn) as [ConnId, ConnId];
   bench.around = (address, path) =>
@@ -119,20 +122,23 @@ test("a server that has an upload alone names the others that it lists, however 
   });
 });
 
-test("servers that do not say which others are silent are believed as before", () => {
+test("succeeds when the servers are too old to report silent peers", () => {
   const bench = confirmed((_, path) =>
     path === "/status/" ? { peers: { listed: 3, known: 1 } } : undefined,
   );
   expect([bench.stopped, succeeded(bench.state)]).toEqual([true, true]);
 });
 
-/** The first of two servers takes the upload, and the second one finds its signature dated in the future. */
+/**
+ * Returns a test bench in which the first server accepts the upload and the second rejects it with
+ * `timestamp_in_future`.
+ */
 function refusedAsFuture(aheadOf: (address: Address) => number): Bench {
   const bench = new Bench(["a"]);
   const of = (at: number) => bench.state.links.conns.get(bench.asked[at]?.conn ?? (0 as never))?.address;
   const at = of(0) === SECOND ? 0 : 1;
   const asked = bench.asked[at];
-  if (asked === undefined) throw new Error("two servers were to be asked");
+  if (asked === undefined) throw new Error("expected upload requests to two servers");
   bench.aheadOf = aheadOf;
   const future = { accepted: false, reason: "timestamp_in_future", hosts: new Map() } as const;
   bench.say(asked.conn, { kind: "response", id: asked.id, response: { type: "ReplaceDir", ...future } });
@@ -142,17 +148,17 @@ function refusedAsFuture(aheadOf: (address: Address) => number): Bench {
 
 test.each([
   [
-    "the server's, when another one agrees with the client",
+    "the server when another server agrees with the client",
     (each: Address) => (each === SECOND ? -600_000 : 0),
     "server",
   ],
-  ["the client's, when another one agrees with the server", () => -600_000, "client"],
+  ["the client when both servers agree", () => -600_000, "client"],
   [
-    "no server's by what is known, when each shows another time",
+    "neither side when all three clocks differ",
     (each: Address) => (each === SECOND ? -600_000 : 900_000),
     null,
   ],
-] as const)("of two clocks the wrong one is %s", (_, aheadOf, wrong) => {
+] as const)("attributes clock skew to %s", (_, aheadOf, wrong) => {
   const bench = refusedAsFuture(aheadOf);
   expect(bench.reports.filter(({ type }) => type === "clocks")).toMatchObject([
     { host: SECOND, aheadMs: -600_000, wrong },
@@ -162,8 +168,8 @@ test.each([
 
 test.each([
   ["refuses connections", 0],
-  ["swallows them", 2_000],
-])("an upload that fails at once says of a dead server that %s since when it is silent", (_, ms) => {
+  ["drops connection attempts", 2_000],
+])("reports when a dead server that %s was last seen, even if the upload fails immediately", (_, ms) => {
   const bench = new Bench(["a"]);
   const since = "2023-11-14T22:10:00.000Z";
   const usual = bench.around;

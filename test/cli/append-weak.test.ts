@@ -1,10 +1,13 @@
-/** `--append-weak`: it ends well when an image is at the path, and not while one may never come. */
+/**
+ * Tests `--append-weak`, which succeeds once any image is committed at the path, but not while another upload to it is
+ * still in progress.
+ */
 import { expect, test } from "vitest";
 import { Bench } from "./bench.ts";
 
 const ARRIVES = "already_uploading_different_version";
 
-/** Each question that is open is answered so; null: accepted. */
+/** Rejects every open upload request with `reason`, or accepts it if `reason` is null. */
 function answer(bench: Bench, reason: string | null): void {
   for (const { conn, id } of bench.asked.splice(0)) {
     const response = { type: "AppendDir", accepted: reason === null, reason, hosts: new Map() } as const;
@@ -16,13 +19,13 @@ function newBench(): Bench {
   return new Bench(["a"], [], 0, null, 0, [], "append_weak");
 }
 
-test("an image that is there is left as it is", () => {
+test("succeeds without uploading when the path already has an image", () => {
   const bench = newBench();
   answer(bench, "already_exists");
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: true, servers: [] });
 });
 
-test("while another upload is on its way there is no success; it is one when that is there", () => {
+test("retries while another upload is in progress, and succeeds once that upload is committed", () => {
   const bench = newBench();
   for (let turn = 0; turn < 3; turn++) {
     answer(bench, ARRIVES);
@@ -36,7 +39,7 @@ test("while another upload is on its way there is no success; it is one when tha
   expect(bench.reports.filter(({ type }) => type === "rejected")).toHaveLength(2);
 });
 
-test("when the other upload was given up, this one takes its place", () => {
+test("uploads its own image when the other upload is aborted", () => {
   const bench = newBench();
   const conns = bench.asked.map(({ conn }) => conn);
   answer(bench, ARRIVES);
@@ -47,7 +50,7 @@ test("when the other upload was given up, this one takes its place", () => {
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: true, servers: ["n1", "n2"] });
 });
 
-test("an upload that never ends is a failure at the deadline", () => {
+test("fails at the deadline when the other upload never finishes", () => {
   const bench = newBench();
   for (let minutes = 0; minutes < 31; minutes++) {
     answer(bench, ARRIVES);

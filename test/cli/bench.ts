@@ -1,4 +1,7 @@
-/** The uploader without a world: everything but servers answers at once, and servers when a test says so. */
+/**
+ * Test bench that runs the uploader state machine without the simulator. The disk, the signer and DNS respond
+ * immediately by default; the test scripts the servers' responses.
+ */
 import type { Effect } from "../../kernel/effect.ts";
 import type { Event } from "../../kernel/event.ts";
 import {
@@ -40,10 +43,10 @@ export const BODY = (() => {
 
 const IP_AND_PORT = /^[0-9.]+:[0-9]+$/;
 const WALL = 1_700_000_000_000;
-/** The one that the user trusts: its signatures begin with the byte 1. */
+/** The public key that the user trusts. The fake verifier accepts any signature whose first byte is 1. */
 const KEY = "12".repeat(32) as PublicKey;
 export const KEY_ENDS = WALL + 900_000;
-/** A server that hears all that it lists. */
+/** Default status pages, by path, of a server that has no silent peers. */
 const AROUND: Readonly<Record<string, object>> = {
   "/status/": { peers: { silent: [] } },
   "/peers/": {},
@@ -51,33 +54,36 @@ const AROUND: Readonly<Record<string, object>> = {
   "/cluster/configs/": {},
 };
 
-/** Answers everything but servers at once, and keeps what was reported and asked of whom. */
+/** Drives an uploader, completes its local effects immediately, and records its reports and outgoing requests. */
 export class Bench {
   readonly state: UploaderState;
   readonly reports: Report[] = [];
   readonly dialled: ConnId[] = [];
+  /** Connection and ID of each outgoing request other than `GetIndexAt`. */
   readonly asked: { readonly conn: ConnId; readonly id: number }[] = [];
   readonly requests: Request[] = [];
-  /** Who was asked whether it holds the image. */
+  /** Open `GetIndexAt` requests, with which the uploader asks a server to confirm the image. */
   readonly questions: { readonly conn: ConnId; readonly id: number }[] = [];
-  /** Pages that nobody has answered yet. */
+  /** HTTP requests that have not received a response yet. */
   readonly pages: Extract<Effect, { kind: "http_get" }>[] = [];
-  /** What a server says to who looks which servers there are; null: it does not answer. */
+  /** Returns the page that a server serves to a survey, or null if the server does not respond. */
   around: (address: Address, path: string) => object | null = (_, path) => AROUND[path] ?? null;
+  /** Disk requests that the test must complete itself. The constructor's `hold` argument selects them. */
   readonly held: Extract<Effect, { kind: "disk" }>[] = [];
-  /** What each name resolves to. */
+  /** The addresses that each host name resolves to. */
   readonly names = new Map<string, readonly Address[]>([["c", ADDRESSES]]);
-  /** Names that take until `lookedUp`. */
+  /** Responses and notifications that the uploader has sent. */
   readonly replies: Message[] = [];
   readonly closed: ConnId[] = [];
+  /** Host names that do not resolve until the test calls `lookedUp`. */
   readonly slow = new Set<string>();
-  /** Those to whom no connection comes about, nor fails. */
+  /** Addresses at which connections and HTTP requests hang without succeeding or failing. */
   readonly far = new Set<Address>();
-  /** Nobody can be reached. */
+  /** If true, every connection attempt is refused. */
   deaf = false;
-  readonly #looking: Extract<Effect, { kind: "resolve" }>[] = [];
+  readonly #pendingLookups: Extract<Effect, { kind: "resolve" }>[] = [];
   stopped = false;
-  /** How far the clock of a server is ahead of that of the client. */
+  /** Returns how many milliseconds a server's clock is ahead of the client's. */
   aheadOf: (address: Address) => number = () => 0;
   mono = 0;
   readonly #hold: readonly string[];
@@ -120,13 +126,13 @@ export class Bench {
     const waiting = [event];
     for (let next = waiting.shift(); next !== undefined; next = waiting.shift()) {
       for (const effect of step(this.state, next, this.#now())) {
-        const answer = this.#answer(effect);
+        const answer = this.#performEffect(effect);
         if (answer !== null) waiting.push(answer);
       }
     }
   }
 
-  #answer(effect: Effect): Event | null {
+  #performEffect(effect: Effect): Event | null {
     switch (effect.kind) {
       case "disk": {
         const { request } = effect;
@@ -150,10 +156,10 @@ export class Bench {
         };
       case "resolve":
         if (this.slow.has(effect.name)) {
-          this.#looking.push(effect);
+          this.#pendingLookups.push(effect);
           return null;
         }
-        return this.#resolved(effect);
+        return this.#resolveName(effect);
       case "dial":
         this.dialled.push(effect.conn);
         if (this.far.has(effect.address)) return null;
@@ -207,44 +213,47 @@ export class Bench {
 
   lookedUp(): void {
     this.slow.clear();
-    for (const effect of this.#looking.splice(0)) this.feed(this.#resolved(effect));
+    for (const effect of this.#pendingLookups.splice(0)) this.feed(this.#resolveName(effect));
   }
 
-  /** At the usual port of names that servers tell another cluster listens. */
-  #resolved({ op, name, port = 24783 }: Extract<Effect, { kind: "resolve" }>): Event {
+  /**
+   * Resolves a name. Peer names get the requested port, or else the default port, where a different cluster may be
+   * listening.
+   */
+  #resolveName({ op, name, port = 24783 }: Extract<Effect, { kind: "resolve" }>): Event {
     if (IP_AND_PORT.test(name)) return { kind: "resolved", op, addresses: [name as Address] };
     const found = this.names.get(name) ?? [];
     const told = found.map((address) => `${hostOf(address)}:${port}` as Address);
     return { kind: "resolved", op, addresses: name === "c" ? found : told };
   }
 
-  /** The server of a connection accepts what it was asked first. */
+  /** Accepts the upload request at index `at`, and returns its connection. */
   accept(at: number): ConnId {
     const asked = this.asked[at];
-    if (asked === undefined) throw new Error("nobody was asked");
+    if (asked === undefined) throw new Error("no upload request was sent");
     const answer = { type: "ReplaceDir", accepted: true, reason: null, hosts: new Map() } as const;
     this.say(asked.conn, { kind: "response", id: asked.id, response: answer });
     return asked.conn;
   }
 
-  /** Answers the oldest question with an index, or that there is none. */
+  /** Responds to the oldest `GetIndexAt` request with an index, or with null if the server has none. */
   holds(data: Uint8Array | null, more: { readonly isOwing?: true } = {}): ConnId {
     const asked = this.questions.shift();
-    if (asked === undefined) throw new Error("nobody was asked what it holds");
+    if (asked === undefined) throw new Error("no GetIndexAt request is open");
     const answer = { type: "GetIndexAt", data, hosts: new Map(), ...more } as const;
     this.say(asked.conn, { kind: "response", id: asked.id, response: answer });
     return asked.conn;
   }
 
-  /** Answers the oldest question for a page; null: there is none. */
+  /** Responds to the oldest HTTP request, which must be for `path`. A null value means that the page is unavailable. */
   page(path: string, value: object | null): void {
     const asked = this.pages.shift();
-    if (asked?.path !== path) throw new Error(`${asked?.path ?? "nothing"} was asked for`);
+    if (asked?.path !== path) throw new Error(`${asked?.path ?? "nothing"} was requested instead`);
     const body = value === null ? null : new Uint8Array(Buffer.from(JSON.stringify(value)));
     this.feed({ kind: "http_got", op: asked.op, body });
   }
 
-  /** What was held of the first source is answered. */
+  /** Completes all held disk requests, including any that follow from them. */
   walked(): void {
     for (let each = this.held.shift(); each !== undefined; each = this.held.shift())
       this.feed({ kind: "disk_done", op: each.op, result: { ok: true, value: valueOf(each.request.kind) } });
@@ -279,7 +288,7 @@ export const WALKED: DiskValue = {
   },
 };
 
-/** The result of a request of the scan of an empty source; null for other requests. */
+/** Returns the result of a scan request for an empty source, or null for any other kind of request. */
 export function scanValueOf(kind: string): DiskValue | null {
   if (kind === "walk") return WALKED;
   if (kind === "digest_files") return { kind: "digests", hashes: new Uint8Array(0) };

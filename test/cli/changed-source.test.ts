@@ -1,4 +1,7 @@
-/** A file of the source that goes away or is changed after it was digested, and before servers have its blocks. */
+/**
+ * Tests how the uploader handles a source file that is modified or deleted after it was hashed, but before the servers
+ * have its blocks.
+ */
 import { expect, test } from "vitest";
 import type { ConnId } from "../../kernel/ids.ts";
 import type { DiskResult, DiskValue } from "../../kernel/storage/request.ts";
@@ -9,7 +12,9 @@ import { Bench, IMAGE, scanValueOf } from "./bench.ts";
 const BLOCKS = 2;
 const CHANGED: DiskResult = { ok: false, code: "source_changed", detail: "/file" };
 
-/** Sources of one file each, with as many blocks; the servers have accepted all uploads. */
+/**
+ * Returns a test bench in which the servers have accepted every upload. Each source has one file of `BLOCKS` blocks.
+ */
 function accepted(...sources: readonly string[]) {
   const bench = new Bench(sources, [...sources, "seal_index"]);
   for (let held = bench.held.shift(), sealed = 0; held !== undefined; held = bench.held.shift()) {
@@ -26,9 +31,9 @@ function accepted(...sources: readonly string[]) {
   return { bench, conns: [...conns] };
 }
 
-/** A server asks for a block, and the disk answers. */
+/** Sends a block request from a server, and completes the resulting disk read with `result`. */
 function ask(bench: Bench, conn: ConnId | undefined, result: DiskResult): void {
-  if (conn === undefined) throw new Error("nobody has accepted it");
+  if (conn === undefined) throw new Error("no server has accepted the upload");
   const request = { type: "GetBlock", hash: hashOfNumber(1), hint: null } as const;
   bench.say(conn, { kind: "request", id: 9, request });
   const read = bench.held.shift();
@@ -36,7 +41,7 @@ function ask(bench: Bench, conn: ConnId | undefined, result: DiskResult): void {
   if (read !== undefined) bench.feed({ kind: "disk_done", op: read.op, result });
 }
 
-test("a block that is another one ends the upload at once, and the file is named", () => {
+test("fails the upload immediately and names the file when a block has changed", () => {
   const { bench, conns } = accepted("a");
   ask(bench, conns[0], CHANGED);
   expect(bench.replies.at(-1)).toMatchObject({ id: 9, response: { type: "Error" } });
@@ -47,17 +52,18 @@ test("a block that is another one ends the upload at once, and the file is named
   expect([bench.stopped, succeeded(bench.state)]).toEqual([true, false]);
 });
 
-test("a disk that fails is called that", () => {
+test("reports a failed disk read as an I/O error", () => {
   const { bench, conns } = accepted("a");
   ask(bench, conns[0], { ok: false, code: "io", detail: "read: EIO at /file" });
   expect(bench.reports.at(-2)).toMatchObject({ type: "error", code: "io", detail: "read: EIO at /file" });
   expect(bench.stopped).toBe(true);
 });
 
-test("when the cluster has all blocks already, it does not matter", () => {
+test("ignores a changed block when one server already has the whole image", () => {
   const { bench, conns } = accepted("a");
   const [first, second] = conns;
-  if (first === undefined || second === undefined) throw new Error("two servers were to accept it");
+  if (first === undefined || second === undefined)
+    throw new Error("expected two servers to accept the upload");
   bench.receipt(first, 1, null);
   ask(bench, second, CHANGED);
   expect([bench.stopped, bench.reports.some(({ type }) => type === "error")]).toEqual([false, false]);
@@ -65,7 +71,7 @@ test("when the cluster has all blocks already, it does not matter", () => {
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: true, why: "received" });
 });
 
-test("too many open files are a passing trouble: the server asks again", () => {
+test("treats EMFILE as transient and serves the block when the server retries", () => {
   const { bench, conns } = accepted("a");
   ask(bench, conns[0], { ok: false, code: "too_many_open", detail: "open: EMFILE at /file" });
   expect(bench.replies.at(-1)).toMatchObject({ id: 9, response: { type: "Error" } });
@@ -74,7 +80,7 @@ test("too many open files are a passing trouble: the server asks again", () => {
   expect(bench.replies.at(-1)).toMatchObject({ id: 9, response: { type: "GetBlock" } });
 });
 
-test("uploads of sources that have no such block go on", () => {
+test("continues the uploads of sources that do not contain the changed block", () => {
   const { bench, conns } = accepted("a", "b");
   for (const source of bench.state.sources.values())
     if (source.root === "b") source.blocks = new Uint32Array(1);
@@ -87,11 +93,11 @@ test("uploads of sources that have no such block go on", () => {
   expect(bench.stopped).toBe(false);
 });
 
-test("a block that another source has too is read there", () => {
+test("reads a changed block from another source that also contains it", () => {
   const { bench, conns } = accepted("a", "b");
   ask(bench, conns[0], CHANGED);
   const [read] = bench.held.splice(0);
-  if (read === undefined) throw new Error("the other source was not asked");
+  if (read === undefined) throw new Error("the other source was not read");
   expect(read.request).toMatchObject({ kind: "read_source", root: "b", hash: hashOfNumber(1) });
   const bytes = new Uint8Array(32_768);
   bench.feed({ kind: "disk_done", op: read.op, result: { ok: true, value: { kind: "bytes", bytes } } });
@@ -100,11 +106,11 @@ test("a block that another source has too is read there", () => {
   expect([bench.stopped, bench.reports.some(({ type }) => type === "error")]).toEqual([false, false]);
 });
 
-test("a source that becomes ready while another one is read is read, too, and that one not again", () => {
+test("falls back to a source that becomes ready during a failed read, without rereading the first source", () => {
   const { bench, conns } = accepted("a", "b");
   const [late] = bench.state.sources.values();
   const [conn] = conns;
-  if (late === undefined || conn === undefined) throw new Error("there were to be sources and servers");
+  if (late === undefined || conn === undefined) throw new Error("expected a source and a connection");
   const { blocks } = late;
   late.blocks = new Uint32Array(1);
   const request = { type: "GetBlock", hash: hashOfNumber(1), hint: null } as const;

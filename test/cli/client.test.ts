@@ -1,4 +1,4 @@
-/** The client as a process against servers as processes: what it prints, and how it ends. */
+/** Runs the client as a real process against real servers, and checks its output and exit status. */
 import { execFileSync, spawnSync } from "node:child_process";
 import {
   existsSync,
@@ -35,7 +35,7 @@ beforeAll(async () => {
 });
 afterAll(() => rig.close());
 
-/** Without our key, unless it is among the words. */
+/** Runs the client to completion. The rig's key is used only if the arguments name it. */
 const ended = (words: readonly string[], environment: Environment = {}) => rig.client(words, environment);
 
 function newKey(name: string): { readonly file: string; readonly text: string; readonly publicKey: string } {
@@ -45,7 +45,7 @@ function newKey(name: string): { readonly file: string; readonly text: string; r
   return { file, text: keys.private, publicKey: keys.public.trim() };
 }
 
-/** A listener that counts who comes; nobody shall. */
+/** Starts a TCP listener that counts incoming connections, so that a test can check that there were none. */
 async function counted(): Promise<{
   readonly server: Server;
   readonly port: number;
@@ -61,7 +61,7 @@ async function counted(): Promise<{
   return { server, port: typeof address === "object" ? (address?.port ?? 0) : 0, count: () => count };
 }
 
-test("help and version are on stdout with status 0; no command is a hint on stderr", async () => {
+test("prints help and the version to stdout, and a hint to stderr when no command is given", async () => {
   const [help, version, none] = await Promise.all([
     ended(["sync", "--help"]),
     ended(["--version"]),
@@ -72,7 +72,7 @@ test("help and version are on stdout with status 0; no command is a hint on stde
   expect(none).toMatchObject({ status: 0, stdout: "", stderr: expect.stringContaining("--help") });
 });
 
-test("what is wrong from the start ends with its status, one line, and no connection", async () => {
+test("rejects invalid arguments with one error line and the right exit status, without connecting", async () => {
   const { server, port, count } = await counted();
   const key = newKey("some-key").file;
   const to = `127.0.0.1:${port}`;
@@ -110,7 +110,7 @@ test("what is wrong from the start ends with its status, one line, and no connec
   expect(count()).toBe(0);
 });
 
-test("keys are found in the usual places, or only where it is said", async () => {
+test("loads keys from the default locations, unless options name specific keys", async () => {
   const home = rig.path("home");
   for (const each of [".ssh", ".ciruela"]) mkdirSync(`${home}/${each}`, { recursive: true });
   const variable = newKey("variable");
@@ -129,19 +129,19 @@ test("keys are found in the usual places, or only where it is said", async () =>
     third.publicKey,
     first.publicKey,
   ]);
-  // An encrypted key in a usual place is an error, not a surprise at the server.
+  // An encrypted key in a default location fails locally, instead of causing a confusing rejection by the server.
   execFileSync("ssh-keygen", ["-q", "-p", "-a", "1", "-P", "", "-N", "x", "-f", second.file]);
   const run = await ended(["sync", "--append", `${source}:/site/keys`, host], { HOME: home });
   expect(run).toMatchObject({ status: 2, stderr: expect.stringContaining("protected by a passphrase") });
 });
 
-test("an upload ends with the line about safety alone on stdout, and both servers have it", async () => {
+test("uploads to both servers and prints only the safe-to-disconnect line to stdout", async () => {
   const run = await rig.sync("--replace", `${source}:/site/lines`, host);
   expect(run.status, run.stderr).toBe(0);
   expect(run.stdout).toMatch(/^safe to disconnect: [0-9]+ servers hold all blocks of [0-9a-f]{64}\n$/);
   const [, names = ""] =
     /^Upload to 127\.0\.66\.1:\/site\/lines: fetched from (.*) in [0-9.]+s$/m.exec(run.stderr) ?? [];
-  // Each has its address; the host name is beside it where the client has been told of it.
+  // Each server appears with its address, and also with its host name if the client has learnt it.
   const ports = [1, 2].map((each) => `${rig.addressOf(each)}:${rig.port}`);
   const addresses = names.split(", ").map((name) => name.replace(/^n[12] \((.*)\)$/, "$1"));
   expect(addresses.toSorted()).toEqual(ports);
@@ -149,7 +149,7 @@ test("an upload ends with the line about safety alone on stdout, and both server
   for (const each of [1, 2]) expect(readTree(`${rig.rootOf(each)}/lines`).digest).toBe(wanted);
 });
 
-test("JSON tells the same upload; each object has its fields, and the result is the last", async () => {
+test("--json reports the upload as typed objects and ends with the result", async () => {
   const objects = rowsOf(await rig.sync("--json", "--replace", `${source}:/site/json`, host));
   const { image } = objects[0] ?? {};
   expect(objects[0]).toMatchObject({
@@ -166,7 +166,7 @@ test("JSON tells the same upload; each object has its fields, and the result is 
   expect(objects.at(-1)).toMatchObject({ type: "result", ok: true, status: 0, ...subject });
 });
 
-test("a refusal of every server is the end, with a line each: server, reason, and for keys the keys", async () => {
+test("exits with status 3 when all servers reject the upload, and prints the server, reason and keys tried", async () => {
   const stranger = newKey("stranger");
   await rig.sync("--append", `${source}:/once/there`, host);
   const other = rig.path("other");
@@ -184,7 +184,7 @@ test("a refusal of every server is the end, with a line each: server, reason, an
   for (const [reason, options] of refusals) {
     const run = await ended(["sync", ...options, host]);
     expect(run.status, reason).toBe(3);
-    expect(run.stderr).toContain("some hosts rejected the download"); // no deadline came first
+    expect(run.stderr).toContain("some hosts rejected the download"); // not a deadline error
     const line = run.stderr
       .split("\n")
       .filter((each) => each.includes(`rejected by ${host}:${rig.port}: ${reason}: `));
@@ -199,21 +199,21 @@ test("a refusal of every server is the end, with a line each: server, reason, an
   expect(weak, weak.stderr).toMatchObject({ status: 0, stdout: "" });
 });
 
-test("a server whose directory is not on its disk says so, and what to do", async () => {
+test("explains how to fix a base directory that is missing on the server", async () => {
   for (const each of [1, 2]) rmSync(rig.rootOf(each, "lost"), { recursive: true });
   const run = await rig.sync("--replace", `${source}:/lost/x`, host);
   expect(run.status).toBe(3);
   expect(run.stderr).toMatch(/ by \S+: missing: the base directory does not exist on the server; create it/);
 });
 
-test("a client that reaches no server ends soon, and names the servers", async () => {
+test("fails quickly and names the servers when none is reachable", async () => {
   const run = await ended(["--port", "1", "sync", "-i", rig.keyFile, "--append", `${source}:/site/x`, host]);
   expect(run).toMatchObject({ status: 3, stdout: "" });
   expect(run.stderr).toContain(`cannot connect to ${host}:1`);
-  expect(run.stderr).toContain("no host can be reached"); // no deadline came first
+  expect(run.stderr).toContain("no host can be reached"); // not a deadline error
 });
 
-test("one upload that fails does not stop another, and the status tells of it", async () => {
+test("completes one upload when another fails, and reports a partial result", async () => {
   const words = ["--json", "--append", `${source}:/nowhere/x`, "--replace", `${source}:/site/partly`, host];
   const result = resultOf(await rig.sync(...words));
   expect(result).toMatchObject({ type: "result", status: 3, ok: false, partial: true });
@@ -223,7 +223,7 @@ test("one upload that fails does not stop another, and the status tells of it", 
   ]);
 });
 
-test("a reader that leaves is no crash, and the upload goes on", async () => {
+test("completes the upload when the reader closes stdout", async () => {
   const client = rig.spawnClient(rig.signed("sync", "--json", "--replace", `${source}:/site/pipe`, host));
   client.stdout?.destroy();
   const run = await endOf(client);
@@ -231,7 +231,7 @@ test("a reader that leaves is no crash, and the upload goes on", async () => {
   expect(readTree(`${rig.rootOf(1)}/pipe`).digest).toBe(readTree(source).digest);
 });
 
-test("a client killed after its line about safety has done its work", async () => {
+test("the servers finish the upload when the client is killed after the safe-to-disconnect line", async () => {
   const large = rig.path("large");
   mkdirSync(large);
   for (let each = 0; each < 200; each++) writeFileSync(`${large}/${each}`, Buffer.alloc(100_000, `${each} `));
@@ -250,42 +250,45 @@ test.each([
   ["SIGINT", 130],
   ["SIGTERM", 143],
   ["SIGHUP", 129],
-] as const)("%s ends what has no end with status %d and says what is known", async (signal, status) => {
-  // Takes connections and never answers.
-  const silent = createServer((socket) => void socket.resume().on("error", () => {}));
-  await new Promise<void>((done) => silent.listen(rig.port, rig.addressOf(9), done));
-  for (const json of [false, true]) {
-    const options = [...(json ? ["--json"] : []), "--append", `${source}:/site/x`];
-    const client = rig.spawnClient(rig.signed("sync", ...options, rig.addressOf(9)));
-    const closed = endOf(client);
-    const begun = json ? client.stdout : client.stderr;
-    await new Promise<void>((done) =>
-      begun?.on("data", (bytes: Buffer) => /Done|scan/.test(String(bytes)) && done()),
-    );
-    client.kill(signal);
-    const run = await closed;
-    expect(run.status).toBe(status);
-    if (json) expect(rowsOf(run).at(-1)).toMatchObject({ type: "result", status, reason: "interrupted" });
-    else expect(run.stderr).toContain(`${signal}: `);
-  }
-  for (const [words, stderr] of [
-    [
-      ["get", "-o", rig.path("never")],
-      "error: /site/x: stopped: the command was stopped before everything was read; run it again\n",
-    ],
-    [["ls"], ""],
-  ] as const) {
-    const connected = new Promise((done) => silent.once("connection", done));
-    const client = rig.spawnClient([...words, "-d", "/site/x", rig.addressOf(9)]);
-    const closed = endOf(client);
-    await connected;
-    client.kill(signal);
-    expect(await closed).toMatchObject({ status, stderr });
-  }
-  await new Promise((done) => silent.close(done));
-});
+] as const)(
+  "%s interrupts a stalled command with status %d and reports the interruption",
+  async (signal, status) => {
+    // This server accepts connections but never responds.
+    const silent = createServer((socket) => void socket.resume().on("error", () => {}));
+    await new Promise<void>((done) => silent.listen(rig.port, rig.addressOf(9), done));
+    for (const json of [false, true]) {
+      const options = [...(json ? ["--json"] : []), "--append", `${source}:/site/x`];
+      const client = rig.spawnClient(rig.signed("sync", ...options, rig.addressOf(9)));
+      const closed = endOf(client);
+      const begun = json ? client.stdout : client.stderr;
+      await new Promise<void>((done) =>
+        begun?.on("data", (bytes: Buffer) => /Done|scan/.test(String(bytes)) && done()),
+      );
+      client.kill(signal);
+      const run = await closed;
+      expect(run.status).toBe(status);
+      if (json) expect(rowsOf(run).at(-1)).toMatchObject({ type: "result", status, reason: "interrupted" });
+      else expect(run.stderr).toContain(`${signal}: `);
+    }
+    for (const [words, stderr] of [
+      [
+        ["get", "-o", rig.path("never")],
+        "error: /site/x: stopped: the command was stopped before everything was read; run it again\n",
+      ],
+      [["ls"], ""],
+    ] as const) {
+      const connected = new Promise((done) => silent.once("connection", done));
+      const client = rig.spawnClient([...words, "-d", "/site/x", rig.addressOf(9)]);
+      const closed = endOf(client);
+      await connected;
+      client.kill(signal);
+      expect(await closed).toMatchObject({ status, stderr });
+    }
+    await new Promise((done) => silent.close(done));
+  },
+);
 
-/** The packages whose code runs. */
+/** Runs the client with V8 coverage, and returns the npm packages whose code was executed. */
 function packagesOf(...words: readonly string[]): readonly string[] {
   const folder = mkdtempSync(join(tmpdir(), "ciruela-loaded-"));
   const { status } = spawnSync(process.execPath, [CLIENT, ...words], {
@@ -293,7 +296,7 @@ function packagesOf(...words: readonly string[]): readonly string[] {
   });
   expect(status).toBe(0);
   type Ran = { readonly functionName: string; readonly ranges: readonly { readonly count: number }[] };
-  // In what is packed, a package is a function that has its name.
+  // The bundle wraps each package in a function whose name contains the package's path.
   const loaded = readdirSync(folder).flatMap((name) => {
     const { result } = JSON.parse(readFileSync(join(folder, name), "utf8")) as {
       result: { functions: readonly Ran[] }[];
@@ -305,12 +308,12 @@ function packagesOf(...words: readonly string[]): readonly string[] {
   return [...new Set(loaded)];
 }
 
-test("help is there at once: it loads no package but the one that parses the command line", () => {
+test("--help loads no package except the command-line parser", () => {
   expect(packagesOf("--help")).toEqual(["commander"]);
   expect(packagesOf("sync", "--help")).toEqual(["commander"]);
 });
 
-test("the files of all commands load without the code for sockets and hashes", () => {
+test("loading all command modules does not load the WebSocket or hashing packages", () => {
   expect(packagesOf("completion", "bash").filter((name) => name === "ws" || name === "hash-wasm")).toEqual(
     [],
   );

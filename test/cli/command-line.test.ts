@@ -1,3 +1,4 @@
+/** Tests the client's command-line parser: defaults, option values, host grouping, help and usage errors. */
 import { expect, test } from "vitest";
 import { loadClient, parseCommandLine } from "../../adapters/cli/words/command-line.ts";
 import type { SyncCommand } from "../../adapters/cli/commands/sync.ts";
@@ -20,7 +21,7 @@ async function sync(...words: readonly string[]): Promise<SyncCommand> {
   return parsed.value as object as SyncCommand;
 }
 
-test("without options the defaults are those of 0.6.12", async () => {
+test("uses the same defaults as 0.6.12 when no options are given", async () => {
   expect(await sync("sync", "--replace", "./build:/site/current", "n1")).toEqual({
     kind: "sync",
     plain: false,
@@ -61,7 +62,7 @@ test("without options the defaults are those of 0.6.12", async () => {
   });
 });
 
-test("every option reaches the command, and uploads stand in the order append, append-weak, replace", async () => {
+test("parses every sync option, and orders uploads as append, append-weak, replace", async () => {
   const words =
     "--port 80 --disk-threads 0 --disable-feature many-blocks --disable-feature many-blocks sync --replace a:/k/1 --append-weak b:/k/2 --append c:/k/3";
   const more =
@@ -115,7 +116,7 @@ test.each([
     ["10.0.0.1:24783", "[fd00::1]:1", "fd00::1"],
     ["10.0.0.1:24783", "[fd00::1]:1", "fd00::1"],
   ],
-])("entry points %j are the clusters %j", async (hosts, clusters) => {
+])("groups the hosts %j into the clusters %j", async (hosts, clusters) => {
   expect((await sync("sync", "--append", "a:/k/1", ...hosts)).clusters.map(({ name }) => name)).toEqual(
     clusters,
   );
@@ -126,7 +127,7 @@ test.each([
   ["/abs/:/k/1/2", { source: "/abs/", path: "/k/1/2", oldImage: null }],
   [`a:/k/1:${ID.toUpperCase()}`, { source: "a", path: "/k/1", oldImage: ID }],
   ["a b:/k/ö x", { source: "a b", path: "/k/ö x", oldImage: null }],
-])("--replace %s is split at the last colon before a slash", async (text, job) => {
+])("splits --replace %s at the last colon that precedes a slash", async (text, job) => {
   expect((await sync("sync", "--replace", text, "n1")).uploads).toMatchObject([job]);
 });
 
@@ -165,14 +166,14 @@ test.each([
   ["usage", ["sync", "--confirm", "most", "n1"], /Expected "all" or a whole number from 1 to 1000000; see/],
   ["usage", ["--port", "0", "sync", "n1"], /from 1 to 65535/],
   ["usage", ["snyc"], /unknown command/],
-] as const)("%s: %j is refused with advice", async (code, words, advice) => {
+] as const)("reports a %s error with a hint for %j", async (code, words, advice) => {
   const parsed = await parse(...words);
   expect(parsed).toMatchObject({ ok: false, code });
   expect(parsed.ok ? "" : parsed.detail).toMatch(advice);
   expect(parsed.ok ? "" : parsed.detail).not.toContain("\n");
 });
 
-test("watch has a command of its own behind --, and without a host a local directory", async () => {
+test("watch takes the command to run after --, and watches a local directory when no host is given", async () => {
   const run = ["ls", "-d", "--json", "--", "{}"];
   expect(await parse("watch", "-d", "./site", "--only-new", "--", ...run)).toMatchObject({
     value: { watched: { kind: "directory", directory: "./site" }, onlyNew: true, run, json: false },
@@ -182,7 +183,7 @@ test("watch has a command of its own behind --, and without a host a local direc
   });
 });
 
-test("help and the version are texts, no command is a hint", async () => {
+test("returns text for --help and --version, and a hint when no command is given", async () => {
   expect(await parse("--version")).toMatchObject({ value: { kind: "text", text: "1.2.3\n" } });
   for (const words of [["-h"], ["--help"], ["sync", "-h"], ["sync", "--help"]]) {
     expect(await parse(...words)).toMatchObject({
@@ -207,7 +208,7 @@ test("help lists examples and common options before the other options", async ()
   expect(await parse("sync", "--help")).toMatchObject({ value: { text: expect.stringMatching(order) } });
 });
 
-test("what servers keep for themselves is no destination: client and servers have one rule", () => {
+test("the client rejects the same reserved destination names as the server", () => {
   const reserved = ["/k/.x", "/k/x.new", "/k/x.state", "/k/x.backup", "/k/x.floor", `/k/${"é".repeat(121)}`];
   reserved.push("/k/.well-known/x", "/k/.tmp.probe.x/x", "/k/a/.b/x", "/k/x.state/x", "/k/x.floor/x");
   const free = ["/k/x", "/k/x.newer", "/.k/x", "/k/new", "/k/x.new/x", `/k/${"é".repeat(120)}`];
@@ -220,7 +221,7 @@ test("what servers keep for themselves is no destination: client and servers hav
   }
 });
 
-test("edit and put-file name a directory, a file in it, and servers", async () => {
+test("edit and put-file parse the directory, the file within it, and the servers", async () => {
   const words = "edit -d /site/current -f /sub/data.json --editor vi -m n1 n2".split(" ");
   expect(await parse(...words)).toMatchObject({
     ok: true,
@@ -249,11 +250,11 @@ test.each([
   [["edit", "-d", "/k/1", "-f", "/a/", "n1"], "destination"],
   [["edit", "-d", "/k/1", "-f", "/a/./b", "n1"], "destination"],
   [["edit", "-d", "/k/1", "-f", "/a", "n1:x"], "host"],
-])("%j is refused as %s", async (words, code) => {
+])("rejects %j with a %s error", async (words, code) => {
   expect(await parse(...words)).toMatchObject({ ok: false, code });
 });
 
-test("the changes of a patch stay in the order in which they are written", async () => {
+test("patch keeps its changes in command-line order", async () => {
   const words = "patch -d /k/1 --rename /a:/b --put x:y:/a --remove /b --set-exec /a --copy /a:/c n1 n2";
   expect(await parse(...words.split(" "))).toMatchObject({
     ok: true,
@@ -271,7 +272,7 @@ test("the changes of a patch stay in the order in which they are written", async
   });
 });
 
-test("a file of changes has one a line, and says which is wrong", () => {
+test("parses one change per line from a changes file, and reports the number of an invalid line", () => {
   expect(parseChanges("# new\nput a b:/x y\n\nremove /z\r\n" as ByteString)).toMatchObject({
     ok: true,
     value: [
@@ -289,7 +290,7 @@ test("a file of changes has one a line, and says which is wrong", () => {
   });
 });
 
-test("what looks is of one cluster, whatever stands between its hosts", async () => {
+test("read-only commands treat all hosts as one cluster, even when -- separates them", async () => {
   expect(await parse("ls", "-d", "/k/1", "-f", "/a", "--", "n1", "--", "[fd00::1]:7")).toMatchObject({
     value: { kind: "ls", path: "/k/1", file: "/a", entryPoints: ["n1", "[fd00::1]:7"] },
   });
@@ -301,7 +302,7 @@ test("what looks is of one cluster, whatever stands between its hosts", async ()
 });
 
 test.each([["a"], ["a b:1 [::1]:2"], ["a b", "c"], ["a", "b", "c"]])(
-  "clusters %j are written as words that mean them",
+  "formats the clusters %j as arguments that parse back to the same clusters",
   async (...names) => {
     const clusters = names.map((name) => ({ name, entryPoints: name.split(" ") }));
     const words = hostWords(clusters);
@@ -311,7 +312,7 @@ test.each([["a"], ["a b:1 [::1]:2"], ["a b", "c"], ["a", "b", "c"]])(
 );
 
 test.each(["already_exists", "dir_is_append_only", "signature_mismatch"])(
-  "what is advised on %s are options that the command has",
+  "the hint for %s mentions only options that exist",
   (reason) => {
     const advice = [...(wordsOf(reason) ?? "").matchAll(/(?:`ciruela ([a-z]+) )?(?<![a-z-])(--?[a-z-]+)/g)];
     expect(advice).not.toEqual([]);

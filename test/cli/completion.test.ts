@@ -1,4 +1,4 @@
-/** The scripts of `ciruela completion` in the shells themselves, as far as they are here; bash is on every machine. */
+/** Runs the scripts of `ciruela completion` in each shell that is installed. Bash is required. */
 import { spawnSync } from "node:child_process";
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -25,9 +25,9 @@ beforeAll(() => {
 });
 afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
-/** What the shell offers for the last word. */
+/** For each shell, returns the completions that it offers for the last word of a command line. */
 const ask: Readonly<Record<Shell, (line: string) => readonly string[]>> = {
-  /** The words as readline hands them over, which breaks them at "=" and ":" too. */
+  /** Splits the line as readline does, which also breaks words at "=" and ":". */
   bash(line) {
     const words = line.split(/(?<=[=:])|(?=[=:])| /);
     const script = `source "$1"; shift; COMP_WORDS=("$@"); COMP_CWORD=$(($# - 1))
@@ -39,7 +39,7 @@ const ask: Readonly<Record<Shell, (line: string) => readonly string[]>> = {
     const lines = linesOf("fish", ["--no-config", "-c", script, join(folder, "fish"), line]);
     return lines.map((each) => each.replace(/\t.*/, ""));
   },
-  /** At a terminal of its own, with a key that notes what is offered. */
+  /** Runs zsh in a pseudo-terminal, with a key binding that records the offered completions. */
   zsh(line) {
     const script = `
       zmodload zsh/zpty
@@ -54,7 +54,7 @@ const ask: Readonly<Record<Shell, (line: string) => readonly string[]>> = {
     rmSync(out, { force: true });
     linesOf("zsh", ["-f", "-c", script, "zsh", join(folder, "zsh"), line, out]);
     const lines = existsSync(out) ? readFileSync(out, "utf8").split("\n") : [];
-    return [...new Set(lines.filter((each) => each !== ""))]; // descriptions are laid out apart
+    return [...new Set(lines.filter((each) => each !== ""))]; // zsh adds descriptions separately
   },
 };
 
@@ -69,11 +69,11 @@ function linesOf(program: string, args: readonly string[]): readonly string[] {
   return stdout.split("\n").filter((line) => line !== "");
 }
 
-test("bash is here, and may be more", () => {
+test("bash is among the installed shells", () => {
   expect(here).toContain("bash");
 });
 
-test.each(here)("%s offers commands, options and what their values are", (shell) => {
+test.each(here)("%s completes commands, options and option values", (shell) => {
   const offered = ask[shell];
   const commands = describeClient("1.2.3", () => {}).commands.map((each) => each.name());
   expect(offered("ciruela ")).toEqual(expect.arrayContaining(commands));
@@ -88,7 +88,7 @@ test.each(here)("%s offers commands, options and what their values are", (shell)
   expect(offered("ciruela-server keygen --a").map((each) => each.trim())).toEqual(["--add"]);
 });
 
-test("in bash, files are offered for keys, directories alone for sources, and nothing for names of servers' own", () => {
+test("bash completes files for keys, only directories for sources, and nothing for remote paths", () => {
   const { bash } = ask;
   expect(bash("ciruela sync -i a").toSorted()).toEqual(["a folder", "a key"]);
   expect(bash("ciruela sync --identity=a").toSorted()).toEqual(["a folder", "a key"]);
@@ -99,7 +99,7 @@ test("in bash, files are offered for keys, directories alone for sources, and no
   expect(bash("ciruela-server keygen a").toSorted()).toEqual(["a folder", "a key"]);
 });
 
-test("the command prints it, and refuses other shells", async () => {
+test("prints the script for a supported shell and rejects other shells", async () => {
   await build();
   const client = (shell: string) =>
     spawnSync(process.execPath, [CLIENT, "completion", shell], { encoding: "utf8" });

@@ -1,4 +1,7 @@
-/** What the client writes here, and cannot: it says so, and ends as one that has failed. */
+/**
+ * Tests that the client reports an error and exits with a failure status when it cannot write to stdout or to the local
+ * disk.
+ */
 import { spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { mkdirSync, readdirSync, writeFileSync } from "node:fs";
@@ -25,14 +28,14 @@ afterAll(() => rig.close());
 
 const dir = ["-d", "/site/current"];
 
-/** With what a shell does before and after it. */
+/** Runs the client in bash, with shell code before and after the command. */
 function inShell(before: string, words: readonly string[], after = ""): Promise<Ended> {
   const line = `${before} ${rig.commandLine(words)} ${after}`;
   const env = rig.environment({ EDITOR: "true" });
   return endOf(spawn("bash", ["-c", line], { env, stdio: ["ignore", "pipe", "pipe"] }));
 }
 
-test("what cannot be written to stdout is said, and is no success; a reader that has gone is one", async () => {
+test("exits with status 74 when stdout is unwritable, but 0 when the reader closes the pipe", async () => {
   const all = [
     ["cat", ...dir, "-f", "/large", host],
     ["ls", ...dir, host],
@@ -53,7 +56,7 @@ test("what cannot be written to stdout is said, and is no success; a reader that
   expect(gone).toMatchObject({ status: 0, stdout: "line\n", stderr: expect.not.stringMatching(/error/) });
 });
 
-test("without a place for temporary files the trouble is told, with the folder and what to do", async () => {
+test("names the directory and suggests a fix when temporary files cannot be written", async () => {
   const large = rig.path("source/large");
   const commands = [
     { status: 1, words: rig.signed("edit", ...dir, "-f", "/large", host) },
@@ -65,7 +68,7 @@ test("without a place for temporary files the trouble is told, with the folder a
     const says =
       /^error: temporary files cannot be written in "\/no\/such" \(ENOENT\): .* set TMPDIR to another directory$/m;
     expect(missing, words[0]).toMatchObject({ status, stderr: expect.stringMatching(says) });
-    // The disk is full after so many KiB.
+    // A file size limit of 100 KiB stands in for a full disk.
     const full = await inShell("ulimit -f 100;", words);
     const why = /^error: temporary files cannot be written in "\S+" \(EFBIG\): /m;
     expect(full, words[0]).toMatchObject({ status, stderr: expect.stringMatching(why) });
@@ -73,7 +76,7 @@ test("without a place for temporary files the trouble is told, with the folder a
   expect(readdirSync(rig.path("tmp"))).toEqual([]);
 });
 
-test("a get that finds no room says so, and leaves nothing", async () => {
+test("get reports a full disk and leaves no partial files", async () => {
   const folder = rig.path("fetched");
   mkdirSync(folder);
   const full = await inShell("ulimit -f 1000;", ["get", ...dir, "-o", `${folder}/current`, host]);

@@ -1,4 +1,7 @@
-/** When a canary release is signed once more. That upload has no plan, so it must not come before the steps have ended. */
+/**
+ * Tests when the client re-signs a canary release to finalise it. The re-signed upload has no canary plan, so it must
+ * not be sent until every step has finished.
+ */
 import { expect, test } from "vitest";
 import { lastUploadsOf } from "../../adapters/cli/steps/end-release.ts";
 import type { ImageId, MachineId } from "../../kernel/ids.ts";
@@ -17,12 +20,12 @@ function after(done: readonly MachineId[], ok: boolean, retreat: typeof RETREAT 
   return lastUploadsOf(transfers);
 }
 
-test("a complete release is signed just after its way back, unless another version has come", () => {
+test("re-signs a completed release just after its pre-signed rollback, on condition that it is still current", () => {
   const job = { path: PATH, known: IMAGE, oldImage: IMAGE, signedAt: 1_003 };
   expect(after([FIRST, SECOND], true, RETREAT)).toMatchObject([job]);
 });
 
-test("none is that has succeeded early, has failed, or has no way back", () => {
+test("does not re-sign a release that succeeded early, failed, or has no pre-signed rollback", () => {
   expect(after([FIRST], true, RETREAT)).toEqual([]);
   expect(after([FIRST, SECOND], false, RETREAT)).toEqual([]);
   expect(after([FIRST, SECOND], true, null)).toEqual([]);

@@ -1,4 +1,4 @@
-/** Every option of 0.6.12, of its client and its server, in each of its spellings. */
+/** Checks that every client and server option of 0.6.12 is still accepted, in each of its spellings. */
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { hostname, tmpdir } from "node:os";
 import { join } from "node:path";
@@ -11,8 +11,10 @@ const describeClient = await loadClient();
 type Row = ReturnType<typeof row>;
 
 /**
- * @param value  null: an option without a value
- * @param otherwise  the meaning where the option is not given
+ * Describes one option and the parse result that it should produce.
+ *
+ * @param value The option's argument, or null for a flag.
+ * @param otherwise The expected result when the option is omitted.
  */
 function row(written: string, value: string | null, means: object, otherwise?: object) {
   const flags = written.split(", ");
@@ -50,7 +52,7 @@ const FILE: readonly Row[] = [
   row("-f, --file", "/b/c", { file: "/b/c" }),
 ];
 
-/** What a command needs, by option; a row that gives one of these takes its place. */
+/** A command under test. `needs` holds its required options; a row that tests one of them overrides it. */
 type Command = {
   readonly name: string;
   readonly needs: Readonly<Record<string, string>>;
@@ -81,7 +83,7 @@ const COMMANDS: readonly Command[] = [
       ...KEYS,
       ...ENOUGH,
       ...FILE,
-      row("--editor", "vi", { kind: "edit" }), // taken, and without effect there too
+      row("--editor", "vi", { kind: "edit" }), // accepted but ignored, as in 0.6.12
     ],
   },
   {
@@ -109,7 +111,7 @@ const COMMANDS: readonly Command[] = [
   },
 ];
 
-/** `--opt value`, `--opt=value`, `-o value`, or the flag alone. */
+/** Returns every spelling of an option: `--opt value`, `--opt=value`, `-o value`, or the bare flag. */
 function spellings({ option, flags, value }: Row): readonly (readonly string[])[] {
   if (value === null) return flags.map((flag) => [flag]);
   return [[`${option}=${value}`], ...flags.map((flag) => [flag, value])];
@@ -122,60 +124,70 @@ const rowsOf = (commands: readonly Command[]) =>
     ),
   );
 
-describe("the client", () => {
-  test.each(rowsOf(COMMANDS))("%s %s", async (_, __, { name, needs, hosts }, row) => {
-    const rest = Object.entries(needs).flatMap(([option, value]) =>
-      option === row.option ? [] : [option, value],
-    );
-    for (const words of spellings(row)) {
-      const parsed = await parseCommandLine([name, ...words, ...rest, ...hosts], "1.2.3");
-      expect(parsed, words.join(" ")).toMatchObject({ ok: true, value: row.means });
-    }
-    if (row.otherwise === undefined) return;
-    const without = await parseCommandLine([name, ...rest, ...hosts], "1.2.3");
-    expect(without).toMatchObject({ ok: true, value: row.otherwise });
-  });
+describe("client options", () => {
+  test.each(rowsOf(COMMANDS))(
+    "parses %s %s in every spelling",
+    async (_, __, { name, needs, hosts }, row) => {
+      const rest = Object.entries(needs).flatMap(([option, value]) =>
+        option === row.option ? [] : [option, value],
+      );
+      for (const words of spellings(row)) {
+        const parsed = await parseCommandLine([name, ...words, ...rest, ...hosts], "1.2.3");
+        expect(parsed, words.join(" ")).toMatchObject({ ok: true, value: row.means });
+      }
+      if (row.otherwise === undefined) return;
+      const without = await parseCommandLine([name, ...rest, ...hosts], "1.2.3");
+      expect(without).toMatchObject({ ok: true, value: row.otherwise });
+    },
+  );
 
-  test.each(GLOBAL.map((row) => [row.option, row] as const))("%s before the command", async (_, row) => {
-    const rest = ["sync", "--replace", "a:/k/9", "n1"];
-    for (const words of spellings(row))
-      expect(await parseCommandLine([...words, ...rest], "1.2.3")).toMatchObject({
-        ok: true,
-        value: row.means,
-      });
-    expect(await parseCommandLine(rest, "1.2.3")).toMatchObject({ ok: true, value: row.otherwise });
-  });
+  test.each(GLOBAL.map((row) => [row.option, row] as const))(
+    "accepts %s before the command name",
+    async (_, row) => {
+      const rest = ["sync", "--replace", "a:/k/9", "n1"];
+      for (const words of spellings(row))
+        expect(await parseCommandLine([...words, ...rest], "1.2.3")).toMatchObject({
+          ok: true,
+          value: row.means,
+        });
+      expect(await parseCommandLine(rest, "1.2.3")).toMatchObject({ ok: true, value: row.otherwise });
+    },
+  );
 
-  test.each(["sync", "edit", "put-file", "upload"])("what %s has besides is of ours", (name) => {
-    const OURS = [
-      "--json",
-      "--cluster",
-      "--confirm",
-      "--dry-run",
-      "--canary",
-      "--allow-empty",
-      "--no-cache",
-      "--redo",
-      "--old-image",
-      "--yes",
-      "--trusted-keys",
-      "--multiple",
-      "--print-progress",
-      "--plain",
-    ];
-    if (name === "put-file") OURS.push("--source"); // the name that help shows
-    const ENDS = ["--early-timeout", "--early-fraction", "--early-hosts", "--deadline"]; // of `upload`, which has none there
-    const command = describeClient("1.2.3", () => {}).commands.find((each) => each.name() === name);
-    const known = COMMANDS.find((each) => each.name === name)?.rows.map(({ option }) => option) ?? [];
-    const others = (command?.options ?? [])
-      .map(({ long }) => long ?? "")
-      .filter((long) => !known.includes(long));
-    expect(others.filter((long) => ![...OURS, ...ENDS].includes(long))).toEqual([]);
-  });
+  test.each(["sync", "edit", "put-file", "upload"])(
+    "%s has only the 0.6.12 options and the known additions",
+    (name) => {
+      const OURS = [
+        "--json",
+        "--cluster",
+        "--confirm",
+        "--dry-run",
+        "--canary",
+        "--allow-empty",
+        "--no-cache",
+        "--redo",
+        "--old-image",
+        "--yes",
+        "--trusted-keys",
+        "--multiple",
+        "--print-progress",
+        "--plain",
+      ];
+      if (name === "put-file") OURS.push("--source"); // the spelling shown in the help
+      // New for `upload`, absent in 0.6.12.
+      const ENDS = ["--early-timeout", "--early-fraction", "--early-hosts", "--deadline"];
+      const command = describeClient("1.2.3", () => {}).commands.find((each) => each.name() === name);
+      const known = COMMANDS.find((each) => each.name === name)?.rows.map(({ option }) => option) ?? [];
+      const others = (command?.options ?? [])
+        .map(({ long }) => long ?? "")
+        .filter((long) => !known.includes(long));
+      expect(others.filter((long) => ![...OURS, ...ENDS].includes(long))).toEqual([]);
+    },
+  );
 
   const described = describeClient("1.2.3", () => {});
   test.each([described, ...described.commands].map((command) => [command.name(), command] as const))(
-    "every option of %s is in its help, in each spelling and with what it does",
+    "the help of %s lists every option with all spellings and a description",
     async (name, command) => {
       const help = await parseCommandLine(command === described ? ["--help"] : [name, "--help"], "1.2.3");
       if (!help.ok || !("text" in help.value)) throw new Error("no help");
@@ -187,7 +199,7 @@ describe("the client", () => {
           description.length < 5 ||
           !text.includes(`${flags} ${description.replace(/\s+/g, " ")}`),
       );
-      // The one is without effect, the other an old name.
+      // Two options are hidden on purpose: `--editor` has no effect, and `--source-file` is an old spelling.
       const hidden: Readonly<Record<string, string>> = { edit: "--editor", "put-file": "--source-file" };
       expect(unsaid.map(({ long }) => long)).toEqual(hidden[name] === undefined ? [] : [hidden[name]]);
       expect(lines.some((line) => line.startsWith("-h, --help "))).toBe(true);
@@ -216,8 +228,8 @@ const SERVER: readonly Row[] = [
   row("--aggressive-index-gc", null, { aggressiveIndexGc: true }, { aggressiveIndexGc: false }),
 ];
 
-describe("the server", () => {
-  test.each(SERVER.map((row) => [row.option, row] as const))("%s", (_, row) => {
+describe("server options", () => {
+  test.each(SERVER.map((row) => [row.option, row] as const))("parses %s in every spelling", (_, row) => {
     for (const words of spellings(row))
       expect(parseServerOptions(words, around), words.join(" ")).toMatchObject({
         kind: "run",
@@ -226,7 +238,7 @@ describe("the server", () => {
     expect(parseServerOptions([], around)).toMatchObject({ kind: "run", options: row.otherwise });
   });
 
-  test("--version and --help end with a text", () => {
+  test("--version and --help return text to print", () => {
     expect(parseServerOptions(["--version"], around)).toEqual({ kind: "print", text: "1.2.3\n" });
     for (const word of ["-h", "--help"])
       expect(parseServerOptions([word], around)).toMatchObject({
@@ -235,7 +247,7 @@ describe("the server", () => {
       });
   });
 
-  test("what it has besides is of ours", () => {
+  test("the server has only the 0.6.12 options and the known additions", () => {
     const known = [
       ...SERVER.map(({ option }) => option),
       "--version",

@@ -1,4 +1,7 @@
-/** Keys that are not in the open, with the tools of OpenSSH: an agent holds them, or a passphrase opens them. */
+/**
+ * Tests signing with keys that are held by ssh-agent, protected by a passphrase or read from a pipe. The tests use the
+ * real OpenSSH tools.
+ */
 import { execFileSync, spawn, type ChildProcess } from "node:child_process";
 import { chmodSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";
@@ -25,7 +28,7 @@ afterAll(async () => {
   await rig.close();
 });
 
-/** The server's own key, in a file with a passphrase. */
+/** Writes a passphrase-protected copy of the key that the server trusts, and returns its path. */
 function locked(name: string): string {
   const file = rig.path(name);
   writeFileSync(file, readFileSync(rig.keyFile), { mode: 0o600 });
@@ -33,7 +36,7 @@ function locked(name: string): string {
   return file;
 }
 
-/** A program that answers, and counts how often it was asked. */
+/** Writes an `SSH_ASKPASS` script that prints `answer` and logs each prompt. */
 function asker(name: string, answer: string): string {
   const file = rig.path(name);
   writeFileSync(file, `#!/bin/sh\necho "$1" >> ${file}.asked\necho '${answer}'\n`);
@@ -41,7 +44,7 @@ function asker(name: string, answer: string): string {
   return file;
 }
 
-/** A session of its own has no terminal. */
+/** Runs `sync` in a new process session, so that it has no controlling terminal. */
 function sync(words: readonly string[], environment: Record<string, string>): Promise<Ended> {
   const file = `content ${++uploads}`;
   writeFileSync(rig.path("source", "file"), file);
@@ -58,7 +61,7 @@ function inAgent(...words: readonly string[]): void {
   });
 }
 
-test("what an agent holds signs: by default, and named by its public file alone", async () => {
+test("signs with a key in ssh-agent, both by default and when -i names its public key", async () => {
   inAgent(rig.keyFile);
   const all = await sync([], { SSH_AUTH_SOCK: socket });
   expect(all, all.stderr).toMatchObject({ status: 0 });
@@ -83,7 +86,7 @@ test("what an agent holds signs: by default, and named by its public file alone"
   );
 });
 
-test("a passphrase is asked of SSH_ASKPASS where there is no terminal; a wrong one three times", async () => {
+test("reads a passphrase from SSH_ASKPASS when there is no terminal, and gives up after three wrong attempts", async () => {
   const file = locked("locked");
   const right = asker("right", "secret");
   const opened = await sync(["-i", file], { SSH_ASKPASS: right });
@@ -100,16 +103,16 @@ test("a passphrase is asked of SSH_ASKPASS where there is no terminal; a wrong o
   expect(nobody.stderr).toContain(`${file}: protected by a passphrase`);
 });
 
-test("Ctrl-C at the question for a passphrase ends the command, and no other one is asked", async () => {
+test("Ctrl-C at a passphrase prompt exits without prompting for the next key", async () => {
   const keys = ["one", "another"].flatMap((name) => ["-i", locked(name)]);
   const to = `${rig.path("source")}:/site/keys`;
-  // Without a display the terminal is preferred, too.
+  // Without a display, the client prompts at the terminal even if `SSH_ASKPASS_REQUIRE` is "prefer".
   const preferring = { SSH_ASKPASS: asker("unused", "secret"), SSH_ASKPASS_REQUIRE: "prefer", DISPLAY: "" };
   const client = rig.spawnAtTerminal(["sync", ...keys, "--replace", to, rig.addressOf(1)], preferring);
   const ended = endOf(client);
   let shown = "";
   client.stdout?.on("data", (bytes: Buffer) => (shown += bytes.toString()));
-  await until("it asks", () => shown.includes("Enter passphrase"));
+  await until("the passphrase prompt appears", () => shown.includes("Enter passphrase"));
   client.stdin?.end("\u0003");
   expect(await ended).toMatchObject({
     status: 130,
@@ -118,7 +121,7 @@ test("Ctrl-C at the question for a passphrase ends the command, and no other one
   expect(shown.match(/Enter passphrase/g)).toHaveLength(1);
 });
 
-test("a variable with a locked key is opened too, and an RSA key in an agent signs nothing", async () => {
+test("decrypts a key from an environment variable, and does not sign with an RSA key in the agent", async () => {
   const text = readFileSync(locked("for-variable"), "utf8");
   const opened = await sync([], { CIRUELA_KEY: text, SSH_ASKPASS: asker("for-key", "secret") });
   expect(opened, opened.stderr).toMatchObject({ status: 0 });
@@ -131,7 +134,7 @@ test("a variable with a locked key is opened too, and an RSA key in an agent sig
   expect(refused.stderr).toContain(`${rsa}: no such file`);
 });
 
-test("a key comes through a pipe, which can be read once, also for commands that look at it twice", async () => {
+test("reads a key from a pipe only once, even in commands that need the key twice", async () => {
   const bash = (line: string) => endOf(spawn("bash", ["-c", line], { env: rig.environment() }));
   const key = rig.keyFile;
   const file = rig.path("source", "file");
@@ -145,7 +148,7 @@ test("a key comes through a pipe, which can be read once, also for commands that
   expect(patched, patched.stderr).toMatchObject({ status: 0 });
   const listed = await bash(`${rig.commandLine(["ls"])} -i <(cat ${key}) -d /site/keys ${rig.addressOf(1)}`);
   expect(listed.stderr).toContain("by ssh-ed25519 ");
-  // Nothing comes, or no end.
+  // An empty pipe and an endless pipe are both errors.
   const silent = await bash(`${rig.commandLine(["sync"])} -i <(true) ${to}`);
   expect(silent).toMatchObject({
     status: 2,
@@ -155,9 +158,9 @@ test("a key comes through a pipe, which can be read once, also for commands that
   expect(endless).toMatchObject({ status: 2, stderr: expect.stringContaining("larger than 1048576 bytes") });
 });
 
-test("an agent that will not sign is told as that, not as a bug", async () => {
+test("reports a signing refusal by ssh-agent as a key error, not as a bug", async () => {
   inAgent("-D");
-  inAgent("-c", rig.keyFile); // asks somebody, and nobody is there
+  inAgent("-c", rig.keyFile); // -c needs a confirmation that never comes
   const refused = await sync([], { SSH_AUTH_SOCK: socket });
   expect(refused.status).toBe(2);
   expect(refused.stderr).toContain("error: ssh-agent did not sign");

@@ -1,4 +1,4 @@
-/** Local files of `patch` that change between their listing and the end of their copying. */
+/** Tests that `patch` detects local files that change after they are listed and before they have been copied. */
 import * as fs from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";

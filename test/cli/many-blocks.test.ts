@@ -1,4 +1,4 @@
-/** A server asks a client for many blocks in one question. */
+/** Tests how the uploader serves `GetBlocks`, which requests several blocks at once. */
 import { expect, test } from "vitest";
 import type { DiskValue } from "../../kernel/storage/request.ts";
 import { hashOfNumber, indexOf } from "../kernel/rig.ts";
@@ -20,7 +20,7 @@ function accepted() {
   return { bench, conn: bench.accept(0) };
 }
 
-/** Asks for some blocks, of which the disk can read so many. */
+/** Requests `blocks` from the uploader, and lets the disk return only the first `readable` of them. */
 function ask(blocks: readonly number[], readable: number) {
   const { bench, conn } = accepted();
   const path = bench.state.transfers[0]!.job.path;
@@ -34,14 +34,14 @@ function ask(blocks: readonly number[], readable: number) {
   return { bench, conn, reply: bench.replies.at(-1) };
 }
 
-test("they come in one answer, up to the first that cannot be read", () => {
+test("returns the requested blocks in one response, up to the first unreadable block", () => {
   const { bench, reply } = ask([0, 2], 2);
   expect(reply).toMatchObject({ id: 9, response: { type: "GetBlocks", given: Uint8Array.of(0b11) } });
   expect(bench.state.transfers[0]?.servedBytes).toBe(2 * LENGTH);
   expect(ask([0, 2], 1).reply).toMatchObject({ response: { given: Uint8Array.of(0b1) } });
 });
 
-test("when none can be read, they are refused, and the upload goes on: one by one says what is wrong", () => {
+test("rejects an unreadable batch without failing the upload, and reports the cause on a single-block retry", () => {
   const { bench, conn, reply } = ask([1, 2], 0);
   expect(reply).toMatchObject({ id: 9, response: { type: "Error" } });
   expect(bench.stopped).toBe(false);
@@ -56,11 +56,11 @@ test("when none can be read, they are refused, and the upload goes on: one by on
   expect(bench.reports).toContainEqual(expect.objectContaining({ code: "changed_while_uploaded" }));
 });
 
-test("numbers that the index does not have are refused", () => {
+test("rejects block numbers that are outside the index", () => {
   expect(ask([0, BLOCKS], 2).reply).toMatchObject({ response: { type: "Error" } });
 });
 
-test("a client looks whether its source has changed when a server asks again", () => {
+test("verifies blocks against their hashes only when a server requests them a second time", () => {
   const { bench, conn } = accepted();
   const path = bench.state.transfers[0]!.job.path;
   const unchecked = [[0], [1, 2], [0, 1], [2]].map((blocks, id) => {

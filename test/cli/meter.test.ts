@@ -1,8 +1,9 @@
+/** Tests the uploader's estimate of the remaining upload time. */
 import { expect, test } from "vitest";
 import { createMeter, measure, remainingMs } from "../../kernel/client/uploader/meter.ts";
 import type { MonoMs } from "../../kernel/ids.ts";
 
-test("the time that is left follows from what is new, where the servers have said how much of it they have", () => {
+test("estimates the remaining time from the percentage of new data that the servers report", () => {
   const meter = createMeter();
   measure(meter, 0, 0 as MonoMs);
   measure(meter, 1_000, 1_000 as MonoMs);

@@ -1,4 +1,7 @@
-/** A process of Node that has nothing left to wait for ends with 0, also in the middle of a command. */
+/**
+ * Node.js exits with status 0 when its event loop becomes empty, even in the middle of a command. The client must
+ * report that as a bug.
+ */
 import { mkdirSync } from "node:fs";
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
 import { SYSEXIT } from "../../adapters/cli/exit.ts";
@@ -16,7 +19,7 @@ afterAll(() => rig.close());
 const NEVER_CONNECTS =
   "import net from 'node:net'; net.Socket.prototype.connect = function () { return this; };";
 
-test("a command whose answer cannot come is no success", async () => {
+test("exits with the bug status when the event loop empties before a response arrives", async () => {
   const [state, directory] = [rig.path("state"), rig.path("mounted")];
   vi.stubEnv("XDG_STATE_HOME", state);
   mkdirSync(String(folderOf(directory)?.path), { recursive: true });

@@ -1,4 +1,7 @@
-/** The look at other servers before a change: a server that is behind must not be believed because the others are slow. */
+/**
+ * Tests the check for a newer version on other servers before a change. The client must not trust a lagging server just
+ * because the others respond slowly.
+ */
 import { once } from "node:events";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
@@ -16,7 +19,7 @@ async function serving(page: object, afterMs: number): Promise<Address> {
   return `127.0.0.1:${(server.address() as AddressInfo).port}` as Address;
 }
 
-test("a newer version is found where all answers are slow", async () => {
+test("finds a newer version on another server when all responses are slow", async () => {
   const version = { image: "b".repeat(64), timestamp: "2026-01-02T00:00:00Z" };
   const ahead = await serving({ paths: { [PATH]: version } }, SLOW_MS);
   const behind = await serving({ other: { addr: ahead } }, SLOW_MS);

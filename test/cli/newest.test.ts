@@ -1,4 +1,7 @@
-/** What is looked at before an upload is signed, so that a clock that is behind is no reason to be refused. */
+/**
+ * Tests how the uploader chooses a signing timestamp. It first looks up the newest timestamp on the servers, so that a
+ * slow local clock does not get the upload rejected as outdated.
+ */
 import { expect, test } from "vitest";
 import { WAY_BACK_MS } from "../../kernel/catalog/version.ts";
 import { momentOf } from "../../kernel/client/uploader/newest.ts";
@@ -6,11 +9,11 @@ import type { MonoMs, UnixMs } from "../../kernel/ids.ts";
 import { pathsAsked } from "../../kernel/page.ts";
 import { Bench, KEY_ENDS, WALKED } from "./bench.ts";
 
-const WALL = 1_700_000_000_000; // of the bench
+const WALL = 1_700_000_000_000; // the test bench's wall clock
 const LOOK_MS = 2_000;
 const NEWEST = "/newest/?path=/site/current";
 
-/** With servers that have only listings. */
+/** Returns a test bench whose servers have no `/newest/` endpoint, so that the uploader falls back to listings. */
 function looking(hold: readonly string[] = [], newest: number | null = null): Bench {
   const bench = new Bench(["a"], hold, newest, null, LOOK_MS);
   lackPage(bench);
@@ -33,7 +36,7 @@ const listing = (...times: readonly (number | string)[]) => ({
 });
 const warnings = (bench: Bench) => bench.reports.filter(({ type }) => type === "slow_clock");
 
-test("what is listed is older than the clock: it is signed now, and nothing is said", () => {
+test("signs with the current time and no warning when the listed versions are older", () => {
   const bench = looking();
   expect(bench.signedAt).toBe(0);
   for (let both = 2; both > 0; both--) bench.page("/base-dirs/", BASES);
@@ -42,7 +45,7 @@ test("what is listed is older than the clock: it is signed now, and nothing is s
   expect(bench.asked).toHaveLength(2);
 });
 
-test("what is listed is newer: it is signed later than the newest of all, and that is said", () => {
+test("signs after the newest listed timestamp and warns when the local clock is behind", () => {
   const bench = looking();
   for (let both = 2; both > 0; both--) bench.page("/base-dirs/", BASES);
   bench.page("/list-dir/site", listing(WALL + 5_000, WALL + 4_000));
@@ -68,21 +71,21 @@ const signedBy = (byte: number, time: number) => ({
 const [TRUSTED, OTHER, FAR] = [1, 2, WALL + 400_000];
 
 test.each([
-  ["one server lists", [signedBy(OTHER, FAR), {}], WALL],
-  ["both servers list", [signedBy(OTHER, FAR), signedBy(OTHER, FAR)], WALL],
-  ["the only server that answers lists", [signedBy(OTHER, FAR), null], WALL],
-  ["a server lists without a signature", [listing(FAR), {}], WALL],
-  ["one server lists beside a near one of the other", [signedBy(OTHER, FAR), listing(WALL + 5)], WALL + 8],
-  ["a server lists beside a trusted one", [signedBy(OTHER, FAR + 9), signedBy(TRUSTED, FAR)], FAR + 2],
-  ["a trusted key has signed after its date", [signedBy(TRUSTED, KEY_ENDS + 1), {}], WALL],
-] as const)("a time far ahead of the clock does not count, and is told, that %s", (_, pages, signedAt) => {
+  ["one server lists it", [signedBy(OTHER, FAR), {}], WALL],
+  ["both servers list it", [signedBy(OTHER, FAR), signedBy(OTHER, FAR)], WALL],
+  ["the only responding server lists it", [signedBy(OTHER, FAR), null], WALL],
+  ["a server lists it without a signature", [listing(FAR), {}], WALL],
+  ["the other server lists a plausible one", [signedBy(OTHER, FAR), listing(WALL + 5)], WALL + 8],
+  ["the other server lists a trusted one", [signedBy(OTHER, FAR + 9), signedBy(TRUSTED, FAR)], FAR + 2],
+  ["it is later than the trusted key's expiry", [signedBy(TRUSTED, KEY_ENDS + 1), {}], WALL],
+] as const)("warns about a far-future timestamp and ignores it when %s", (_, pages, signedAt) => {
   const bench = looking();
   for (let both = 2; both > 0; both--) bench.page("/base-dirs/", BASES);
   for (const page of pages) bench.page("/list-dir/site", page);
   expect([bench.signedAt, warnings(bench)]).toMatchObject([signedAt, [{ isDoubted: true }]]);
 });
 
-test("a time far ahead of the clock counts in the signature of a trusted key, also at one server", () => {
+test("accepts a far-future timestamp signed by a trusted key, even if only one server lists it", () => {
   const bench = looking();
   for (let both = 2; both > 0; both--) bench.page("/base-dirs/", BASES);
   for (const page of [{}, signedBy(TRUSTED, FAR)]) bench.page("/list-dir/site", page);
@@ -92,19 +95,22 @@ test("a time far ahead of the clock counts in the signature of a trusted key, al
 test.each([
   [TRUSTED, FAR + 2],
   [OTHER, WALL],
-])("a far time that a command has read is looked up with its signature, of key %i", (key, signedAt) => {
-  const bench = looking([], FAR);
-  for (let both = 2; both > 0; both--) bench.page("/base-dirs/", BASES);
-  for (let both = 2; both > 0; both--) bench.page("/list-dir/site", signedBy(key, FAR));
-  expect(bench.signedAt).toBe(signedAt);
-});
+])(
+  "checks the signature of a far-future timestamp that the command has already read (key %i)",
+  (key, signedAt) => {
+    const bench = looking([], FAR);
+    for (let both = 2; both > 0; both--) bench.page("/base-dirs/", BASES);
+    for (let both = 2; both > 0; both--) bench.page("/list-dir/site", signedBy(key, FAR));
+    expect(bench.signedAt).toBe(signedAt);
+  },
+);
 
-test("while the sources are digested it is looked at already, and takes no time of its own; not before they are there", () => {
+test("looks up timestamps while the source is being hashed, but not before the directory walk has finished", () => {
   const bench = looking(["a"]);
   expect(bench.pages).toEqual([]);
-  bench.wait(10 * LOOK_MS); // a walk may be long
+  bench.wait(10 * LOOK_MS); // a long walk must not use up the timeout
   const [walk] = bench.held.splice(0);
-  if (walk === undefined) throw new Error("it was to be walked");
+  if (walk === undefined) throw new Error("expected a walk request");
   bench.feed({ kind: "disk_done", op: walk.op, result: { ok: true, value: WALKED } });
   lackPage(bench);
   for (let both = 2; both > 0; both--) bench.page("/base-dirs/", BASES);
@@ -114,13 +120,13 @@ test("while the sources are digested it is looked at already, and takes no time 
   expect(bench.signedAt).toBe(WALL + 4);
 });
 
-test("nothing is listed of a path that is new, and no server is asked for a listing that there is not", () => {
+test("does not request a listing from a server that does not have the base directory", () => {
   const bench = looking();
   for (let both = 2; both > 0; both--) bench.page("/base-dirs/", { "/other": {} });
   expect([bench.signedAt, bench.pages]).toEqual([WALL, []]);
 });
 
-test("one that has answered is enough when the others do not answer soon", () => {
+test("waits only 250 ms for the other servers once one has responded", () => {
   const bench = looking();
   bench.page("/base-dirs/", BASES);
   const [silent] = bench.pages.splice(0, 1);
@@ -129,12 +135,12 @@ test("one that has answered is enough when the others do not answer soon", () =>
   expect(bench.signedAt).toBe(0);
   bench.wait(50);
   expect(bench.signedAt).toBe(WALL + 4);
-  if (silent === undefined) throw new Error("two were to be asked");
+  if (silent === undefined) throw new Error("expected requests to two servers");
   bench.feed({ kind: "http_got", op: silent.op, body: new Uint8Array(Buffer.from(JSON.stringify(BASES))) });
   expect(bench.asked).toHaveLength(2);
 });
 
-test("servers that do not answer are waited for as long as is said, and no longer", () => {
+test("waits for unresponsive servers exactly until the lookup timeout", () => {
   const bench = looking();
   bench.wait(LOOK_MS - 1);
   expect(bench.signedAt).toBe(0);
@@ -142,29 +148,29 @@ test("servers that do not answer are waited for as long as is said, and no longe
   expect(bench.signedAt).toBe(WALL);
 });
 
-test("servers that have no such page are not waited for", () => {
+test("does not wait for servers that have no /base-dirs/ page", () => {
   const bench = looking();
   for (let both = 2; both > 0; both--) bench.page("/base-dirs/", null);
   expect(bench.signedAt).toBe(WALL);
 });
 
 test.each([
-  ["a time that is none", ["soon", "2023-02-31T00:00:00Z"]],
-  ["the end of the year 9999, after which there are no dates", ["9999-12-31T23:59:59.999Z"]],
-  ["no list of signatures", []],
-])("of %s nothing is believed", (_, times) => {
+  ["invalid timestamps", ["soon", "2023-02-31T00:00:00Z"]],
+  ["the last representable timestamp", ["9999-12-31T23:59:59.999Z"]],
+  ["no signatures", []],
+])("ignores a listing with %s", (_, times) => {
   const bench = looking();
   for (let both = 2; both > 0; both--) bench.page("/base-dirs/", BASES);
   for (let both = 2; both > 0; both--) bench.page("/list-dir/site", listing(...times));
   expect(bench.signedAt).toBe(WALL);
 });
 
-test("a client that has read it already looks at the other clusters alone", () => {
+test("skips the lookup in a cluster whose newest timestamp the command has already read", () => {
   const bench = looking([], WALL + 7);
   expect([bench.pages, bench.signedAt]).toEqual([[], WALL + 10]);
 });
 
-test("a name that leads nowhere yet is waited for like a server", () => {
+test("waits for a slow DNS lookup as it does for a slow server", () => {
   const slow = new Bench(["a"], [], null, null, LOOK_MS, ["c"]);
   slow.wait(LOOK_MS - 1);
   expect(slow.signedAt).toBe(0);
@@ -174,20 +180,20 @@ test("a name that leads nowhere yet is waited for like a server", () => {
   expect(slow.signedAt).toBe(WALL);
 });
 
-test("a server with the page of single paths is asked for nothing else", () => {
+test("requests no listings from a server that has the /newest/ endpoint", () => {
   const bench = new Bench(["a"], [], null, null, LOOK_MS);
   for (const page of [{}, { "/site/current": listing(WALL + 5).current }]) bench.page(NEWEST, page);
   expect([bench.signedAt, bench.pages]).toEqual([WALL + 8, []]);
 });
 
-test("a far time on that page needs a trusted signature as well", () => {
+test("requires a trusted signature for a far-future timestamp from /newest/ too", () => {
   const bench = new Bench(["a"], [], null, null, LOOK_MS);
   for (const { current } of [signedBy(OTHER, FAR + 9), signedBy(TRUSTED, FAR)])
     bench.page(NEWEST, { "/site/current": current });
   expect(bench.signedAt).toBe(FAR + 2);
 });
 
-test("many paths of any letters take few requests, and a server without the page is asked once for its directories", () => {
+test("batches and escapes many paths, and falls back to one /base-dirs/ request per server", () => {
   const names = Array.from({ length: 50 }, (_, at) => `${"ä".repeat(40)} &=?#%41+${at}`);
   const bench = new Bench(["a", ...names], [], null, null, LOOK_MS);
   const targets = bench.pages.map(({ path }) => path);
@@ -200,7 +206,7 @@ test("many paths of any letters take few requests, and a server without the page
   expect(bench.pages.map(({ path }) => path)).toEqual(["/base-dirs/", "/base-dirs/"]);
 });
 
-test("of uploads that do not know of each other, none is signed for the moment that takes another one back", () => {
+test("never chooses a timestamp that equals the pre-signed rollback time of an independent upload", () => {
   const moments = [0, 1, 2, 3].flatMap((later) => [
     momentOf([], { mono: 0 as MonoMs, wall: (WALL + later) as UnixMs }).timestamp,
     new Bench(["a"], [], WALL + later, null, 0).signedAt,

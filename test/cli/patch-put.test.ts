@@ -1,4 +1,7 @@
-/** What `ciruela patch --put` takes from here: the content of what is named, and below a directory each entry as it is. */
+/**
+ * Tests how `ciruela patch --put` reads local files. It follows the path that the user names, but copies the entries
+ * inside a directory as they are.
+ */
 import { execFileSync, spawn } from "node:child_process";
 import { lstatSync, readdirSync, readFileSync, readlinkSync, symlinkSync, writeFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";
@@ -24,7 +27,7 @@ const signed = (...puts: readonly string[]) =>
   rig.signed("patch", "-d", "/site/current", ...puts.flatMap((put) => ["--put", put]), rig.addressOf(1));
 const patch = (...puts: readonly string[]): Promise<Ended> => rig.client(signed(...puts));
 
-test("of what is named the content is put, also of a link and of a pipe; a link below a directory stays one", async () => {
+test("uploads the content of a named symlink or pipe, but preserves symlinks inside a directory", async () => {
   plant(rig.path("folder"), { file: "file\n" });
   symlinkSync("file", rig.path("folder/link"));
   symlinkSync(rig.path("folder"), rig.path("latest"));
@@ -40,7 +43,7 @@ test("of what is named the content is put, also of a link and of a pipe; a link 
   expect(readFileSync(current("/a"), "utf8")).toBe("generated\n");
 });
 
-test("below a directory a name may be no text", async () => {
+test("uploads files with non-UTF-8 names inside a directory", async () => {
   const folder = rig.path("latin");
   const names = ["caf\u00e9", "sm\u00f8r"].map((name) => Buffer.from(name, "latin1"));
   plant(folder, { text: "text" });
@@ -53,24 +56,24 @@ test("below a directory a name may be no text", async () => {
   ]);
 });
 
-test("a file that tells no size is put with its content", async () => {
+test("uploads the content of a /proc file whose reported size is zero", async () => {
   const ended = await patch("/proc/version:/version");
   expect(ended, ended.stderr).toMatchObject({ status: 0 });
   expect(readFileSync(current("/version"), "utf8")).toBe(readFileSync("/proc/version", "utf8"));
 });
 
-test("an interrupted upload leaves nothing here", async () => {
+test("removes its temporary files when interrupted", async () => {
   writeFileSync(rig.path("long"), Buffer.alloc(100_000_000, "long"));
   const child = rig.spawnClient(signed(`${rig.path("long")}:/long`));
   const ended = endOf(child);
   const left = () => readdirSync(rig.path("tmp")).filter((name) => name.startsWith("ciruela-patch-"));
-  await until("it is on its way", () => left().length > 0);
+  await until("the temporary directory exists", () => left().length > 0);
   child.kill("SIGINT");
   expect(await ended).toMatchObject({ status: 130 });
   expect(left()).toEqual([]);
 });
 
-test("sockets, pipes and devices in a directory are skipped, with a warning", async () => {
+test("skips sockets, pipes and devices in a directory with a warning", async () => {
   const folder = plant(rig.path("mixed"), { "inner/file": "file" });
   execFileSync("mkfifo", [`${folder}/inner/pipe`]);
   const told = await patch(`${folder}:/mixed`);

@@ -1,3 +1,4 @@
+/** Tests the layout of the progress bars that the client draws for scans and uploads. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { createFacts, learn, type UploadFacts } from "../../adapters/cli/output/facts.ts";
@@ -14,7 +15,7 @@ function uploadsOf(...reports: readonly Report[]): readonly UploadFacts[] {
   return [...facts.uploads.values()];
 }
 
-test("an upload has a line with share, bytes, rate and rest, and one with the state of each server", () => {
+test("draws one line with percentage, bytes, rate and remaining time, and one line with server states", () => {
   const reports = [progress(), ...received(1, ["n2", "n3"]), rejected("no_config")];
   expect(drawUploads(uploadsOf(...reports), PLAIN)).toEqual([
     "n1.example.org:/s~ [####------------] 25% 50.0 MiB of 200.0 MiB 10.0 MiB/s 0:15",
@@ -22,37 +23,37 @@ test("an upload has a line with share, bytes, rate and rest, and one with the st
   ]);
 });
 
-test("an upload that was accepted and has moved nothing yet is at its beginning", () => {
+test("draws an empty bar for an accepted upload that has sent nothing yet", () => {
   expect(drawUploads(uploadsOf(SCANNED, ACCEPTED), PLAIN)[0]).toMatch(/ \[-+\] 0% 0 B of 200.0 MiB$/);
 });
 
-test("a server that gives up is no longer fetching, and what has finished is no longer drawn", () => {
+test("shows a server that has aborted, and stops drawing a finished upload", () => {
   const reports = [progress({ waitingFor: ["n1"] }), ABORTED];
   expect(drawUploads(uploadsOf(...reports), PLAIN)[1]).toBe("  waiting for: n1; aborted: n2");
   expect(drawUploads(uploadsOf(progress(), finished(true)), PLAIN)).toEqual([]);
 });
 
-test("many servers are counted when their names have no room", () => {
+test("summarises server names that do not fit as a count", () => {
   const waitingFor = Array.from({ length: 100 }, (_, at) => `server-${at}`);
   expect(drawUploads(uploadsOf(progress({ waitingFor })), { ...PLAIN, columns: 50 })[1]).toBe(
     "  waiting for: server-0, server-1 and 98 more",
   );
 });
 
-test("more uploads than rows are counted", () => {
+test("summarises uploads that do not fit on the screen as a count", () => {
   const many = Array.from({ length: 20 }, (_, at) => ({ ...progress(), cluster: `n${at}` }) as Report);
   const picture = drawUploads(uploadsOf(...many), { ...PLAIN, rows: 10 });
   expect(picture).toHaveLength(9);
   expect(picture.at(-1)).toBe("and 16 more uploads");
 });
 
-test("colors come only when they are wanted", () => {
+test("uses colour only when it is enabled", () => {
   const uploads = uploadsOf(progress());
   expect(drawUploads(uploads, PLAIN).join("")).not.toContain("\u001b");
   expect(drawUploads(uploads, { ...PLAIN, color: true }).join("")).toContain("\u001b[32m");
 });
 
-test("no line reaches the last column, whatever the names, the numbers and the width", () => {
+test("keeps every line narrower than the terminal for any names, numbers and width", () => {
   const name = fc.string({ unit: "grapheme", maxLength: 60 });
   const bytes = fc.nat({ max: 2 ** 50 });
   fc.assert(

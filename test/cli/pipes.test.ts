@@ -1,4 +1,7 @@
-/** What comes through a pipe is waited for as long as it takes; a signal ends that, and nothing is left behind. */
+/**
+ * Tests that the client waits indefinitely for input from a pipe, and that a signal or a closed terminal ends the wait
+ * without leaving temporary files.
+ */
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import {
   chmodSync,
@@ -35,13 +38,13 @@ function newPipe(name: string): string {
   return pipe;
 }
 
-/** Whether the client has it open, and so waits for what comes. */
+/** Returns true if the client has the pipe open, which means that it is waiting for input. */
 function reads({ pid }: ChildProcess, pipe: string): boolean {
   const links = readdirSync(`/proc/${pid}/fd`).map((fd) => {
     try {
       return readlinkSync(`/proc/${pid}/fd/${fd}`);
     } catch {
-      return null; // closed meanwhile
+      return null; // the descriptor was closed after the listing
     }
   });
   return links.includes(pipe);
@@ -49,7 +52,7 @@ function reads({ pid }: ChildProcess, pipe: string): boolean {
 
 const dir = ["-d", "/site/current"];
 
-test("keys, changes and content come through pipes, each when its writer is ready", async () => {
+test("reads keys, changes and file content from pipes as each writer becomes ready", async () => {
   const [key, changes, content, file] = ["key.pipe", "changes.pipe", "content.pipe", "file.pipe"].map(
     newPipe,
   );
@@ -70,7 +73,7 @@ test("keys, changes and content come through pipes, each when its writer is read
     const client = rig.spawnClient(words.map(String));
     const ended = endOf(client);
     for (const [pipe = "", bytes] of writes) {
-      await until(`it waits for ${pipe}`, () => reads(client, pipe));
+      await until(`the client opens ${pipe}`, () => reads(client, pipe));
       writeFileSync(pipe, bytes);
     }
     expect(await ended).toMatchObject({ status: 0 });
@@ -90,20 +93,20 @@ test.each([
     (pipe: string) => ["get", "--trusted-keys", pipe, ...dir, "-o", rig.path("x"), host],
   ],
   ["audit --index", (pipe: string) => ["audit", "--index", pipe, ...dir, host]],
-])("a signal ends %s of an empty pipe", async (name, words) => {
+])("a signal interrupts %s while it waits on an empty pipe", async (name, words) => {
   const pipe = newPipe(name.replaceAll(" ", ""));
   for (const [signal, status, opened] of [
     ["SIGINT", 130, false],
     ["SIGTERM", 143, true],
     ["SIGHUP", 129, true],
   ] as const) {
-    const writer = opened ? openSync(pipe, "r+") : null; // and is silent
+    const writer = opened ? openSync(pipe, "r+") : null; // a writer that never writes
     const client = rig.spawnClient(words(pipe));
     try {
       const ended = endOf(client);
-      await until("it waits for the pipe", () => reads(client, pipe));
+      await until("the client opens the pipe", () => reads(client, pipe));
       client.kill(signal);
-      await until("it has ended", () => client.exitCode !== null || client.signalCode !== null);
+      await until("the client has exited", () => client.exitCode !== null || client.signalCode !== null);
       expect(await ended).toMatchObject({ status, stdout: "" });
     } finally {
       client.kill("SIGKILL");
@@ -116,13 +119,13 @@ test.each([
 test.each([
   ["a command", (line: string) => `nohup ${line}`],
   ["a script", (line: string) => `nohup bash ${rig.script(`${line}\nexit $?`)}`],
-])("%s under nohup goes on when the terminal has gone", async (name, under) => {
+])("%s under nohup keeps running after the terminal hangs up", async (name, under) => {
   const pipe = newPipe(`${name}.pipe`);
   const line = rig.commandLine(rig.signed("patch", ...dir, "--put", `${pipe}:/late`, host));
   const shell = spawn("bash", ["-c", `${under(line)}; exit $?`], { detached: true, env: rig.environment() });
   const ended = endOf(shell);
   let writer = 0;
-  await until("it waits for the pipe", () => {
+  await until("the client opens the pipe", () => {
     try {
       writer = openSync(pipe, constants.O_WRONLY | constants.O_NONBLOCK);
       return true;
@@ -130,32 +133,32 @@ test.each([
       return false;
     }
   });
-  process.kill(-(shell.pid ?? Number.NaN), "SIGHUP"); // to all of its group, as a terminal does
-  await until("the shell has ended", () => shell.signalCode === "SIGHUP");
+  process.kill(-(shell.pid ?? Number.NaN), "SIGHUP"); // to the whole process group, as a terminal does
+  await until("the shell has exited", () => shell.signalCode === "SIGHUP");
   writeSync(writer, name);
   closeSync(writer);
-  await ended; // when nobody holds its stderr any more
+  await ended; // resolves once the client has closed stderr too
   expect(readFileSync(`${rig.rootOf(1)}/current/late`, "utf8")).toBe(name);
 });
 
-test("a client whose terminal is closed ends with 129, and does not crash", async () => {
+test("exits with status 129 instead of crashing when its terminal is closed", async () => {
   const [pipe, status] = [newPipe("closed.pipe"), rig.path("closed.status")];
   const line = rig.commandLine(rig.signed("put-file", ...dir, "-s", pipe, "-f", "/x", host));
   const shell = rig.script(`trap : HUP\n${line}\necho $? > ${status}`);
   const terminal = spawn("script", ["-qec", shell, "/dev/null"], { env: rig.environment() });
   const left = () => readdirSync(rig.path("tmp"));
-  await until("it has a temporary folder", () => left().length > 0);
+  await until("the temporary directory exists", () => left().length > 0);
   terminal.kill("SIGKILL");
-  await until("it has ended", () => existsSync(status) && readFileSync(status, "utf8") !== "");
+  await until("the client has exited", () => existsSync(status) && readFileSync(status, "utf8") !== "");
   expect(readFileSync(status, "utf8")).toBe("129\n");
   expect(left()).toEqual([]);
 });
 
 test.each([
-  ["plain", ["--plain"], 74], // its only line on stdout could not be written
-  ["concise", [], 0], // it writes only to stderr
+  ["plain", ["--plain"], 74], // cannot write its only stdout line
+  ["concise", [], 0], // writes only to stderr
 ])(
-  "a command that ends by itself when its terminal has gone does not crash either: %s",
+  "finishes without crashing in the %s format when SIGHUP is ignored and the terminal is closed",
   async (format, options, expected) => {
     const status = rig.path(`gone-${format}.status`);
     // The warning about a readable key shows that the command has started, in either format.
@@ -167,21 +170,21 @@ test.each([
     const terminal = spawn("script", ["-qec", shell, "/dev/null"], { env: rig.environment() });
     let shown = "";
     terminal.stdout.on("data", (bytes: Buffer) => (shown += bytes.toString()));
-    await until("it reads the terminal", () => shown.includes("chmod 600"));
+    await until("the client has started", () => shown.includes("chmod 600"));
     terminal.kill("SIGKILL");
-    await until("it has ended", () => existsSync(status) && readFileSync(status, "utf8") !== "");
+    await until("the client has exited", () => existsSync(status) && readFileSync(status, "utf8") !== "");
     expect(readFileSync(status, "utf8")).toBe(`${expected}\n`);
   },
 );
 
-test("a signal ends patch --changes - while stdin is open", async () => {
+test("a signal interrupts patch --changes - while stdin is still open", async () => {
   const client = rig.spawnClient(rig.signed("patch", ...dir, "--changes", "-", host), { stdin: "pipe" });
   const ended = endOf(client);
   const moreThanFits = "\n".repeat(4_000_000);
   await new Promise((taken) => client.stdin?.write(moreThanFits, taken));
   client.kill("SIGTERM");
   try {
-    await until("it has ended", () => client.exitCode !== null);
+    await until("the client has exited", () => client.exitCode !== null);
     expect(await ended).toMatchObject({ status: 143 });
   } finally {
     client.kill("SIGKILL");

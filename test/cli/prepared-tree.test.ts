@@ -1,4 +1,7 @@
-/** The tree of an upload is known, and the client has some of its blocks in files of other names. */
+/**
+ * Tests uploads whose index is prepared in advance. The client has only some of the blocks, in local files whose names
+ * differ from those in the image.
+ */
 import { expect, test } from "vitest";
 import type { Request } from "../../kernel/wire/message.ts";
 import { hashOfNumber, indexOf } from "../kernel/rig.ts";
@@ -8,7 +11,7 @@ import { Bench, IMAGE, PATH } from "./bench.ts";
 const LENGTH = 32_768;
 const BLOCKS = 9;
 const [first, second] = ["/data/1", "/data/2"] as ByteString[] as [ByteString, ByteString];
-/** The client lacks blocks 0, 3, 4 and 8. */
+/** Locations of the blocks that the client has. Blocks 0, 3, 4 and 8 are missing. */
 const RUNS = [
   { block: 1, count: 2, file: second, offset: 5 * LENGTH },
   { block: 5, count: 3, file: first, offset: 0 },
@@ -25,18 +28,18 @@ function accepted() {
   return { bench, conn: bench.accept(0), requests };
 }
 
-/** What the disk is asked for after a question of a server, or the answer when it is not asked. */
+/** Sends a request to the uploader. Returns the resulting disk request, or the response if the disk was not needed. */
 function asked(request: Request): unknown {
   const { bench, conn } = accepted();
   bench.say(conn, { kind: "request", id: 9, request });
   return bench.held.shift()?.request ?? bench.replies.at(-1);
 }
 
-test("nothing of the source is listed or digested", () => {
+test("does not walk or hash the source", () => {
   expect(accepted().requests).toEqual(["seal_index"]);
 });
 
-test("a block is read from the file that has it, and one that the client lacks is refused at once", () => {
+test("reads a block from its local file, and immediately rejects a request for a missing block", () => {
   const read = (block: number) => asked({ type: "GetBlock", hash: hashOfNumber(block), hint: null });
   expect(read(2)).toMatchObject({ kind: "read_source", file: second, offset: 6 * LENGTH, length: LENGTH });
   expect(read(5)).toMatchObject({ kind: "read_source", file: first, offset: 0, hash: hashOfNumber(5) });
@@ -46,7 +49,7 @@ test("a block is read from the file that has it, and one that the client lacks i
     });
 });
 
-test("blocks are read together only if the client has all of them", () => {
+test("serves a batch only if the client has all of its blocks", () => {
   const read = (blocks: readonly number[]) => asked({ type: "GetBlocks", image: IMAGE, path: PATH, blocks });
   expect(read([1, 7])).toMatchObject({
     kind: "read_sources",
@@ -57,7 +60,7 @@ test("blocks are read together only if the client has all of them", () => {
   expect(read([1, 3])).toMatchObject({ response: { type: "Error", text: "CantReadBlock" } });
 });
 
-test("a range that the client has only in part has no sums", () => {
+test("returns no weak checksums for a range that the client has only in part", () => {
   const reply = asked({ type: "GetSums", image: IMAGE, path: PATH, block: 0 });
   expect(reply).toMatchObject({ response: { type: "GetSums", data: null, isComing: false } });
 });

@@ -1,4 +1,7 @@
-/** Words of the command line that are no text: only a shell can give them, so each case is a process. */
+/**
+ * Tests command-line arguments that are not valid UTF-8. Only a shell can pass such bytes, so each case starts a
+ * process through bash.
+ */
 import { spawn } from "node:child_process";
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";
@@ -21,7 +24,7 @@ beforeAll(async () => {
 });
 afterAll(() => rig.close());
 
-/** @param more  words as bash has them */
+/** Runs the client in bash. `more` holds further arguments in bash syntax. */
 function client(words: readonly string[], more: string): Promise<Ended> {
   const line = `${rig.commandLine(words)} ${more} ${host}`;
   return endOf(spawn("bash", ["-c", line], { cwd: rig.folder, env: rig.environment() }));
@@ -31,14 +34,14 @@ test.each([
   ["put-file", ["-d", "/site/x", "-s", "/etc/hostname"], "-f $'/caf\\xe9.txt'", 2],
   ["sync", [], "--replace $'caf\\xe9:/site/y'", 2],
   ["get", ["-d", "/site/x"], "-o $'caf\\xe9'", 64],
-])("%s with a name that is no UTF-8 is refused, and nothing is made", async (name, words, more, status) => {
+])("%s rejects a name that is not valid UTF-8 and creates nothing", async (name, words, more, status) => {
   const ended = await client([...rig.signed(name), ...words], more);
   expect(ended).toMatchObject({ status, stdout: "" });
   expect(ended.stderr).toMatch(/^error: "\S*caf\\xe9\S*" is not valid UTF-8.*the whole directory/);
   expect(existsSync(`${rig.rootOf(1)}/y`)).toBe(false);
 });
 
-test("a name that has the character which stands for such bytes is taken as it is", async () => {
+test("accepts a name that contains a literal U+FFFD replacement character", async () => {
   const file = rig.path("source", "file");
   const ended = await client(rig.signed("put-file", "-d", "/site/x", "-s", file), "-f $'/a\\xef\\xbf\\xbd'");
   expect(ended, ended.stderr).toMatchObject({ status: 0 });

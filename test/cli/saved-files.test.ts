@@ -1,4 +1,7 @@
-/** Files and variables of a client as people save them: each gives the meant result, or a message with the cause. */
+/**
+ * Tests client input as people tend to write it: changes files, keys and host names. Each case must give the intended
+ * result or an error that names the cause.
+ */
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -25,7 +28,7 @@ const [plain, noted] = [file("f1"), file("song #2")];
 file("image/old # name");
 const image = await indexOfDirectory(join(base, "image"));
 
-/** The paths that a file of changes names in the image, or why it is refused. */
+/** Parses a changes file, and returns the changes with their target paths or the error message. */
 function outcomeOf(text: string | Buffer): string {
   if (!image.ok) throw new Error(image.detail);
   const changes = parseChanges(byteString(Buffer.from(text)));
@@ -38,30 +41,34 @@ const NOTE = /^line 1: .*comments must be on their own line/;
 const BLANK = /^line 1: .* has trailing whitespace/;
 
 test.each<[string, string | Buffer, string | RegExp]>([
-  ["a note", `put ${plain}:/app.js  # new release`, NOTE],
-  ["a note after a tab", `put ${plain}:/app.js\t#new`, NOTE],
-  ["a note with a slash", `put ${plain}:/app.js # fixes a/b`, NOTE],
-  ["a note with a URL", `put ${plain}:/app.js # see https://example.org/1`, NOTE],
-  ["a note with a path", `put ${plain}:/app.js # was old:/app`, NOTE],
-  ["a note after a new name", "rename /a:/b # why", NOTE],
-  ["a note after a copy", "copy /a:/b # why", NOTE],
+  ["an inline comment", `put ${plain}:/app.js  # new release`, NOTE],
+  ["a comment after a tab", `put ${plain}:/app.js\t#new`, NOTE],
+  ["a comment with a slash", `put ${plain}:/app.js # fixes a/b`, NOTE],
+  ["a comment with a URL", `put ${plain}:/app.js # see https://example.org/1`, NOTE],
+  ["a comment with a path", `put ${plain}:/app.js # was old:/app`, NOTE],
+  ["a comment after a rename", "rename /a:/b # why", NOTE],
+  ["a comment after a copy", "copy /a:/b # why", NOTE],
   ["a space at the end", `put ${plain}:/b.js `, BLANK],
   ["a tab at the end", `put ${plain}:/b.js\t\r\n`, BLANK],
   ["a no-break space at the end", `put ${plain}:/b.js\u00a0`, BLANK],
-  ["that of an old code page", Buffer.from(`put ${plain}:/b.js\u00a0`, "latin1"), BLANK],
-  ["the name of the local file", `put ${noted}:/song #2`, "put /song #2"],
-  ["a name that the image has", `put ${plain}:/old # name`, "put /old # name"],
-  ["a folder that the image has", `put ${plain}:/Issue #1/a`, "put /Issue #1/a"],
-  ["the name of what is moved", "rename /old # name:/x/old # name", "rename /x/old # name"],
-  ["a name of an earlier line", `put ${noted}:/song #2\nput ${plain}:/song #2`, "put /song #2|put /song #2"],
-  ["# inside of a name", `put ${plain}:/C# and F#`, "put /C# and F#"],
-  ["CR as the end of a line", `put ${plain}:/a\rremove /f2\r`, "put /a|remove /f2"],
+  ["a Latin-1 no-break space at the end", Buffer.from(`put ${plain}:/b.js\u00a0`, "latin1"), BLANK],
+  ["# in the name of the local file", `put ${noted}:/song #2`, "put /song #2"],
+  ["# in an existing file name", `put ${plain}:/old # name`, "put /old # name"],
+  ["# in an existing directory name", `put ${plain}:/Issue #1/a`, "put /Issue #1/a"],
+  ["# in the name of a renamed file", "rename /old # name:/x/old # name", "rename /x/old # name"],
+  [
+    "# in a name from an earlier line",
+    `put ${noted}:/song #2\nput ${plain}:/song #2`,
+    "put /song #2|put /song #2",
+  ],
+  ["# inside a word", `put ${plain}:/C# and F#`, "put /C# and F#"],
+  ["CR line endings", `put ${plain}:/a\rremove /f2\r`, "put /a|remove /f2"],
   ["a byte-order mark", "\ufeffremove /a\r\n\ufeff# joined\r\n", "remove /a"],
   ["UTF-16", wide("remove /a\r\n"), /^encoded as UTF-16/],
   ["tabs and indentation", "  # note\n\tremove\t/a\nremove   /b", "remove /a|remove /b"],
-  ["a capital", "Remove /A", "remove /A"],
-  ["no line", "", ""],
-])("patch --changes with %s", (_, text, outcome) => {
+  ["a capitalised command", "Remove /A", "remove /A"],
+  ["no lines", "", ""],
+])("patch --changes handles a file with %s", (_, text, outcome) => {
   expect(outcomeOf(text)).toEqual(typeof outcome === "string" ? outcome : expect.stringMatching(outcome));
 });
 
@@ -69,12 +76,12 @@ const secret = newKeyPair("test").private;
 const IS_NAME = /^variable CIRUELA_KEY: contains a file name instead of a key: pass the file with -i/;
 
 test.each<[string, readonly string[], string | undefined, RegExp | null]>([
-  ["a sound file", [file("key", secret)], undefined, null],
-  ["a sound variable", [], secret, null],
+  ["a valid file", [file("key", secret)], undefined, null],
+  ["a valid variable", [], secret, null],
   ["a file in UTF-16", [file("wide", wide(secret))], undefined, /wide: encoded as UTF-16/],
   ["~ in the variable", [], "~/.ssh/id_ed25519", IS_NAME],
   ["a path in the variable", [], join(base, "key"), IS_NAME],
-])("a private key: %s", async (_, files, variable, says) => {
+])("validates a private key given as %s", async (_, files, variable, says) => {
   const problems = await keyProblems({ files, variables: [] }, { CIRUELA_KEY: variable });
   expect(problems).toEqual(says === null ? [] : [expect.stringMatching(says)]);
 });
@@ -85,7 +92,7 @@ test.each([
   ["127.0.0.010", []],
   ["127.1", []],
   ["0x7f.0.0.1", []],
-])("the host %s leads to %j", async (host, addresses) => {
+])("resolves the host %s to %j", async (host, addresses) => {
   const hostsFile = file("hosts", "127.0.0.9 n1 n2.\n");
   const names = createNames({ port: 1, hostsFile, servers: ["127.0.0.1:1"] });
   expect(await new Promise((done) => names.resolve(host, done))).toEqual(addresses);

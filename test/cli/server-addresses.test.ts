@@ -1,4 +1,4 @@
-/** The uploader reports each server once, with its own address and port. */
+/** Tests that the uploader reports each server once, with that server's own address and port. */
 import { expect, test } from "vitest";
 import type { Address, ConnId, MachineId } from "../../kernel/ids.ts";
 import { progressOf } from "../../kernel/client/uploader/verdict.ts";

@@ -1,4 +1,6 @@
-/** What a user is told of a source before it replaces something: that it is empty, or that it has files of his alone. */
+/**
+ * Tests the safety checks on a source before it replaces a version: an empty source, setuid programs and private files.
+ */
 import { chmodSync, existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
 import { build } from "../adapters/built.ts";
@@ -31,7 +33,7 @@ async function uploadFiles(name: string): Promise<void> {
   mkdirSync(`${source}/empty/folders`, { recursive: true });
 }
 
-test("a source without files replaces files only with --allow-empty", async () => {
+test("requires --allow-empty to replace files with an empty source", async () => {
   await uploadFiles("shop");
   const words = ["--replace", `${source}:/site/shop`, host];
   const refused = await rig.sync(...words);
@@ -48,13 +50,13 @@ test("a source without files replaces files only with --allow-empty", async () =
   const allowed = await rig.sync("--allow-empty", ...words);
   expect(allowed, allowed.stderr).toMatchObject({ status: 0 });
   expect(there("shop")).toEqual(["empty"]);
-  // There is nothing left to lose.
+  // The deployed version has no files now, so the flag is no longer needed.
   rmSync(`${source}/empty`, { recursive: true });
   expect(await rig.sync(...words)).toMatchObject({ status: 0 });
   expect(there("shop")).toEqual([]);
 });
 
-test("an empty directory can be uploaded where nothing is, and not where no server tells the content", async () => {
+test("uploads an empty directory to a new path, but not when the current version cannot be read", async () => {
   expect(await rig.sync("--replace", `${source}:/site/new`, host)).toMatchObject({ status: 0 });
   expect(there("new")).toEqual([]);
   const nobody = await rig.sync("-t", "5s", "--replace", `${source}:/site/new`, "127.0.72.9");
@@ -64,7 +66,7 @@ test("an empty directory can be uploaded where nothing is, and not where no serv
   });
 });
 
-test("at a terminal it is asked", async () => {
+test("prompts at a terminal before replacing files with an empty source", async () => {
   await uploadFiles("asked");
   for (const [answer, status, left] of [
     ["n", 1, ["a", "b"]],
@@ -74,14 +76,14 @@ test("at a terminal it is asked", async () => {
     const ended = endOf(client);
     let shown = "";
     client.stdout?.on("data", (bytes: Buffer) => (shown += bytes.toString()));
-    await until("it asks", () => shown.includes("[y/n]"));
+    await until("the prompt appears", () => shown.includes("[y/n]"));
     client.stdin?.write(`${answer}\n`);
     expect(await ended, shown).toMatchObject({ status });
     expect(there("asked")).toEqual(left);
   }
 });
 
-test("programs that run as another user here are named: on the servers they do not", async () => {
+test("warns that programs will lose their setuid or setgid bit on the servers", async () => {
   for (const [file, mode] of [
     ["passwd", 0o4755],
     ["locate", 0o2755],
@@ -101,7 +103,7 @@ test("programs that run as another user here are named: on the servers they do n
   });
 });
 
-test("files that others cannot read here are named, by every command that puts some", async () => {
+test("sync, put-file and patch warn that private files will become readable on the servers", async () => {
   for (const file of ["open", "privkey.pem"]) writeFileSync(`${source}/${file}`, file);
   chmodSync(`${source}/privkey.pem`, 0o640);
   mkdirSync(`${source}/private`);

@@ -1,4 +1,7 @@
-/** The concise terminal format for cases that are slow or hard to produce on real servers. `test/e2e/terminal-output.test.ts` has the rest. */
+/**
+ * Tests the concise terminal format in cases that are slow or hard to produce on real servers.
+ * `test/e2e/terminal-output.test.ts` covers the others.
+ */
 import { expect, test } from "vitest";
 import { formatDuration, relativeTime, renderTable } from "../../adapters/cli/output/terminal/format.ts";
 import { createServerNames } from "../../adapters/cli/output/terminal/server-names.ts";
@@ -204,7 +207,7 @@ test("prints a shared cause once for several uploads, with failures last", async
   `);
 });
 
-test("reports a lost race as one error, and nothing of an attempt that --redo replaced", async () => {
+test("reports a lost race as one error, and prints nothing for an attempt that --redo retried", async () => {
   const lost = end({ why: "rejected", missing: [missing(1, { refusal: "replace_doesnt_match_index" })] });
   const failed = await screenAfter(75, (voice) => {
     voice.report(lost);
@@ -214,7 +217,7 @@ test("reports a lost race as one error, and nothing of an attempt that --redo re
   expect(await screenAfter(0, (voice) => voice.report(lost))).toBe("");
 });
 
-test("says whether a deployment continues after an interrupt", async () => {
+test("reports whether a deployment continues after an interrupt", async () => {
   const interrupt = (report: Report): Promise<string> =>
     screenAfter(130, (voice) => {
       voice.report(report);

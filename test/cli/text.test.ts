@@ -1,3 +1,4 @@
+/** Tests text formatting for the terminal: escaping of control characters, shell quoting, sizes and durations. */
 import { spawnSync } from "node:child_process";
 import fc from "fast-check";
 import { expect, test } from "vitest";
@@ -14,7 +15,7 @@ import { jsonLine } from "../../adapters/printable.ts";
 const HARMFUL = /[\p{Cc}\p{Surrogate}\p{Bidi_Control}\p{Zl}\p{Zp}]/u;
 const anyText = fc.string({ unit: "binary", maxLength: 200 });
 
-test("no text makes a terminal do anything, whatever it holds", () => {
+test("removes all terminal control characters from printable and quoted text", () => {
   fc.assert(
     fc.property(anyText, (text) => {
       expect(printable(text)).not.toMatch(HARMFUL);
@@ -23,7 +24,7 @@ test("no text makes a terminal do anything, whatever it holds", () => {
   );
 });
 
-test("a JSON line is one line, harmless, and says what was meant", () => {
+test("writes JSON lines that contain no control characters and parse back to the original", () => {
   fc.assert(
     fc.property(anyText, (text) => {
       const line = jsonLine({ text });
@@ -33,7 +34,7 @@ test("a JSON line is one line, harmless, and says what was meant", () => {
   );
 });
 
-test("a quoted text without harm can be read back", () => {
+test("quotes printable ASCII so that it parses back as JSON", () => {
   fc.assert(
     fc.property(fc.string({ unit: "grapheme-ascii", maxLength: 100 }), (text) => {
       expect(JSON.parse(quoted(text))).toBe(text);
@@ -41,7 +42,7 @@ test("a quoted text without harm can be read back", () => {
   );
 });
 
-test("words for a shell are what the shell gives, and make a terminal do nothing", () => {
+test("quotes shell arguments so that they survive bash and contain no control characters", () => {
   const word = fc
     .string({ unit: "binary", minLength: 1, maxLength: 40 })
     .map((text) => text.replaceAll("\0", ""));
@@ -59,7 +60,7 @@ test("words for a shell are what the shell gives, and make a terminal do nothing
   );
 });
 
-test("a long text is cut", () => {
+test("truncates long text", () => {
   expect(printable("x".repeat(2_000))).toBe(`${"x".repeat(1_024)}...`);
 });
 
@@ -70,11 +71,11 @@ test.each([
   [1_048_575, "1.0 MiB"],
   [5_000_000, "4.8 MiB"],
   [2 ** 30, "1.0 GiB"],
-])("%d bytes are %s", (bytes, text) => {
+])("formats %d bytes as %s", (bytes, text) => {
   expect(formatBytes(bytes)).toBe(text);
 });
 
-test("times are written as 0.6.12 does", () => {
+test("formats durations as 0.6.12 does", () => {
   expect([123, 1_234, 9_999, 12_345].map(formatElapsed)).toEqual(["0.123s", "1.2s", "10.0s", "12s"]);
   expect([0, 7_000, 720_000, 10_800_000].map(formatClock)).toEqual(["0:00", "0:07", "12:00", "3:00:00"]);
 });

@@ -1,4 +1,4 @@
-/** Reports of a run of one upload to one cluster, as its views are told; and outputs that keep what they get. */
+/** Fixtures for reporter tests: the reports of one upload to one cluster, and an output that captures its text. */
 import type { Output } from "../../adapters/cli/output/output.ts";
 import { type Voice, withFail } from "../../adapters/cli/output/voice.ts";
 import type { Address, ImageId, MachineId, VPath } from "../../kernel/ids.ts";
@@ -99,7 +99,7 @@ export function keep(): Kept {
   return kept;
 }
 
-/** A voice that says nothing, except where `own` does. */
+/** Returns a reporter that discards everything, except for the methods that `own` overrides. */
 export function voiceWith(own: Partial<Voice>): Voice {
   const nothing = (): void => undefined;
   const lines = {

@@ -1,4 +1,7 @@
-/** One command with more destinations than a server takes of one connection. */
+/**
+ * Tests that the uploader works in batches when a command has more destinations than a server accepts on one
+ * connection.
+ */
 import { expect, test } from "vitest";
 import { type Confirm, succeeded, UPLOADER_DEFAULTS } from "../../kernel/client/uploader.ts";
 import { DEFAULT_LIMITS } from "../../kernel/config.ts";
@@ -10,7 +13,10 @@ const sources = Array.from({ length: COUNT }, (_, at) => `s${at}`);
 const inTurns = (hold: readonly string[] = [], confirm: Confirm | null = null): Bench =>
   new Bench(sources, hold, 0, confirm, 0, [], "replace", null, 10);
 
-/** Two servers accept and receive what they were asked, and close what the client closes: how often each connection was asked. */
+/**
+ * Acts as two servers that accept and complete every upload, and that close connections when the client does. Returns
+ * the number of uploads per connection.
+ */
 function serve(bench: Bench, counts = new Map<ConnId, number>()): Map<ConnId, number> {
   do {
     for (const conn of bench.closed.splice(0)) bench.feed({ kind: "conn_closed", conn, why: "asked" });
@@ -22,7 +28,7 @@ function serve(bench: Bench, counts = new Map<ConnId, number>()): Map<ConnId, nu
     });
     bench.asked.length = 0;
     for (const { conn, path, server } of asked) {
-      if (path === undefined) throw new Error("an upload was asked for");
+      if (path === undefined) throw new Error("expected an upload request");
       counts.set(conn, (counts.get(conn) ?? 0) + 1);
       const machine = String(server).padStart(32, "0") as MachineId;
       const receipt = { image: IMAGE, path, machine, hostname: `n${server}`, forwarded: false };
@@ -35,14 +41,14 @@ function serve(bench: Bench, counts = new Map<ConnId, number>()): Map<ConnId, nu
 const ends = ({ reports }: Bench): readonly string[] =>
   reports.flatMap((each) => (each.type === "finished" ? [each.why] : []));
 
-test("each destination is announced once to each server, and no connection carries more than a server takes", () => {
+test("announces each destination once per server, within the per-connection limit", () => {
   const bench = inTurns();
   expect([...serve(bench).values()]).toEqual([10, 10, 10, 10, 5, 5]);
   expect([bench.stopped, succeeded(bench.state), ends(bench).length]).toEqual([true, true, COUNT]);
   expect(UPLOADER_DEFAULTS.turnUploads).toBeLessThan(DEFAULT_LIMITS.watchesPerConnMax);
 });
 
-test("uploads that servers have, and that wait for a confirmation, let the others go first", () => {
+test("starts the next batch while delivered uploads are still waiting for confirmation", () => {
   const bench = inTurns([], "all");
   for (let turn = 0; turn < 3; turn++) {
     serve(bench);
@@ -53,13 +59,13 @@ test("uploads that servers have, and that wait for a confirmation, let the other
   expect(ends(bench)).toEqual([]);
 });
 
-test("the deadline is that of the command: it also ends uploads whose turn has not come", () => {
+test("applies the deadline to the whole command, including batches that have not started", () => {
   const bench = inTurns();
   bench.wait(bench.state.config.deadlineMs);
   expect([bench.stopped, ends(bench)]).toEqual([true, sources.map(() => "deadline")]);
 });
 
-test("servers that cannot be reached are not waited for in each turn", () => {
+test("does not wait for unreachable servers again in each batch", () => {
   const bench = inTurns(["s0"]);
   bench.deaf = true;
   while (bench.held.length > 0) bench.walked();

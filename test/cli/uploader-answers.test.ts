@@ -1,11 +1,14 @@
-/** What an uploader makes of servers that answer with an error, give up, or ask what only servers know. */
+/**
+ * Tests how the uploader handles errors, aborts, peer names and unexpected requests from servers, and when it succeeds
+ * early.
+ */
 import { expect, test } from "vitest";
 import type { Address, MachineId } from "../../kernel/ids.ts";
 import { UPLOADER_DEFAULTS } from "../../kernel/client/uploader.ts";
 import { unmetRules } from "../../kernel/client/uploader/verdict.ts";
 import { ADDRESSES, Bench, IMAGE, PATH } from "./bench.ts";
 
-test("a question for a server is answered with an error, and the upload goes on", () => {
+test("rejects requests that only a server can handle, and continues the upload", () => {
   const bench = new Bench(["a"]);
   const [conn, other] = [bench.accept(0), bench.accept(1)];
   const upload = { path: PATH, image: IMAGE, timestamp: 1, signatures: [] };
@@ -23,7 +26,7 @@ test("a question for a server is answered with an error, and the upload goes on"
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: true });
 });
 
-test("a server that answers with an error is not asked the same again", () => {
+test("does not repeat a request to which a server responded with an error", () => {
   const bench = new Bench(["a"]);
   const asked = bench.asked.slice();
   for (const { conn, id } of asked)
@@ -33,10 +36,11 @@ test("a server that answers with an error is not asked the same again", () => {
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: false, why: "rejected" });
 });
 
-test("when all servers that took it have given it up, that is the end at once", () => {
+test("fails immediately when all accepting servers have aborted", () => {
   const bench = new Bench(["a"]);
   const [asked, refusing] = bench.asked;
-  if (asked === undefined || refusing === undefined) throw new Error("two servers were to be asked");
+  if (asked === undefined || refusing === undefined)
+    throw new Error("expected upload requests to two servers");
   const hosts = new Map([["9".padStart(32, "0") as MachineId, "far-away"]]);
   const accepted = { type: "ReplaceDir", accepted: true, reason: null, hosts } as const;
   for (const { conn, id } of [asked, refusing]) bench.say(conn, { kind: "response", id, response: accepted });
@@ -46,7 +50,7 @@ test("when all servers that took it have given it up, that is the end at once", 
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: false, why: "rejected" });
 });
 
-test("when all servers that took it have given it up, the client waits for no server that it has not asked", () => {
+test("does not wait for a pending connection once all accepting servers have aborted", () => {
   const bench = new Bench(["a"]);
   const taken = bench.asked.slice();
   const third = "10.0.0.3:1" as Address;
@@ -71,28 +75,31 @@ test.each([
     ["10.0.0.9:1", "[2001:db8::1]:1", "[fec0::1]:1"],
   ],
   ["127.0.0.1:1", ["127.0.0.9:1"], ["127.0.0.9:1"]],
-] as const)("BL7 who was entered by %s and is told names of %j follows %j", (entry, told, followed) => {
-  const bench = new Bench(["a"], [], 0, null, 0, ["c"]);
-  bench.names.set("c", [entry as Address]);
-  bench.slow.clear();
-  bench.lookedUp();
-  const [asked] = bench.asked;
-  if (asked === undefined) throw new Error("one server was to be asked");
-  const machines = told.map((_, at) => String(at + 1).padStart(32, "0") as MachineId);
-  for (const [at, address] of told.entries()) bench.names.set(`name-${at}`, [address as Address]);
-  const hosts = new Map(machines.map((machine, at) => [machine, `name-${at}`]));
-  bench.say(asked.conn, {
-    kind: "response",
-    id: asked.id,
-    response: { type: "ReplaceDir", accepted: true, reason: null, hosts },
-  });
-  for (let second = 0; second < 5; second++) bench.wait(1_000);
-  const [cluster] = bench.state.clusters;
-  const led = [...(cluster?.candidates.values() ?? [])].flatMap((each) => each ?? []);
-  expect(new Set(led)).toEqual(new Set(followed));
-});
+] as const)(
+  "with the entry point %s and peer names that resolve to %j, tries only %j",
+  (entry, told, followed) => {
+    const bench = new Bench(["a"], [], 0, null, 0, ["c"]);
+    bench.names.set("c", [entry as Address]);
+    bench.slow.clear();
+    bench.lookedUp();
+    const [asked] = bench.asked;
+    if (asked === undefined) throw new Error("expected an upload request");
+    const machines = told.map((_, at) => String(at + 1).padStart(32, "0") as MachineId);
+    for (const [at, address] of told.entries()) bench.names.set(`name-${at}`, [address as Address]);
+    const hosts = new Map(machines.map((machine, at) => [machine, `name-${at}`]));
+    bench.say(asked.conn, {
+      kind: "response",
+      id: asked.id,
+      response: { type: "ReplaceDir", accepted: true, reason: null, hosts },
+    });
+    for (let second = 0; second < 5; second++) bench.wait(1_000);
+    const [cluster] = bench.state.clusters;
+    const led = [...(cluster?.candidates.values() ?? [])].flatMap((each) => each ?? []);
+    expect(new Set(led)).toEqual(new Set(followed));
+  },
+);
 
-test("a name leads to the port of the server that tells it: at the usual one another cluster may listen", () => {
+test("dials a peer on the port of the server that named it, since another cluster may use the default port", () => {
   const bench = new Bench(["a"]);
   bench.names.set("third", ["10.0.0.3:1" as Address]);
   const hosts = new Map([["3".padStart(32, "0") as MachineId, "third"]]);
@@ -102,10 +109,10 @@ test("a name leads to the port of the server that tells it: at the usual one ano
   expect([...bench.state.links.dialled.keys()]).toEqual([...ADDRESSES, "10.0.0.3:1"]);
 });
 
-test("after the early time as many are enough as were asked for, and not one more", () => {
+test("succeeds after the early timeout as soon as --early-hosts servers have the image", () => {
   const bench = new Bench(["a"]);
   const [asked] = bench.asked;
-  if (asked === undefined) throw new Error("nobody was asked");
+  if (asked === undefined) throw new Error("no upload request was sent");
   const machines = ["1", "2", "3", "4"].map((digit) => digit.padStart(32, "0") as MachineId);
   const hosts = new Map(machines.map((machine, at) => [machine, `n${at + 1}`]));
   const accepted = { type: "ReplaceDir", accepted: true, reason: null, hosts } as const;
@@ -127,11 +134,14 @@ test.each([
   [3, 4, { deadlineMs: 10_000 }, ["timeout"]],
   [2, 3, { confirm: "all" }, []],
   [0, 3, {}, []],
-] as const)("with %i of %i servers and %j these rules are not met: %j", (done, known, more, unmet) => {
-  expect(unmetRules({ ...new Bench(["a"]).state.config, ...more }, done, known)).toEqual(unmet);
-});
+] as const)(
+  "with %i of %i servers done and the options %j, reports the unmet rules %j",
+  (done, known, more, unmet) => {
+    expect(unmetRules({ ...new Bench(["a"]).state.config, ...more }, done, known)).toEqual(unmet);
+  },
+);
 
-test("progress names the rules that are not met", () => {
+test("reports the unmet early-success rules at the deadline", () => {
   const bench = new Bench(["a"]);
   bench.receipt(bench.accept(0), 1, null);
   bench.accept(1);

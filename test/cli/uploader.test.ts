@@ -1,4 +1,4 @@
-/** The uploader without a world: each event by hand. */
+/** Tests the uploader state machine with scripted events, without the simulator. */
 import { expect, test } from "vitest";
 import { NO_REPORT } from "../../kernel/hook-report.ts";
 import type { Address, ConnId, ImageId, MachineId } from "../../kernel/ids.ts";
@@ -8,7 +8,7 @@ import { encodeFrame } from "../../kernel/wire/frame.ts";
 import type { Response } from "../../kernel/wire/message.ts";
 import { ADDRESSES, Bench, BODY, IMAGE, PATH } from "./bench.ts";
 
-test("what the hooks of a server have said is reported, also when another server has told of it first", () => {
+test("reports a server's hook results even if its receipt has already arrived", () => {
   const bench = new Bench(["a"]);
   const conn = bench.accept(0);
   bench.receipt(conn, 1, null);
@@ -19,7 +19,7 @@ test("what the hooks of a server have said is reported, also when another server
   expect(bench.reports).toContainEqual(expect.objectContaining({ type: "hooks", machine, hooks }));
 });
 
-test("no server is dialled before every source is scanned, and a source that fails ends everything", () => {
+test("dials no server until every source is scanned, and stops if a scan fails", () => {
   const bench = new Bench(["a", "b"], ["b"]);
   expect(bench.reports.map(({ type }) => type)).toEqual(["scanned"]);
   expect(bench.dialled).toEqual([]);
@@ -30,7 +30,7 @@ test("no server is dialled before every source is scanned, and a source that fai
   expect([bench.stopped, bench.dialled, succeeded(bench.state)]).toEqual([true, [], false]);
 });
 
-test("receipts of all that accepted end it at once, whatever the early time", () => {
+test("succeeds before the early timeout once all accepting servers have sent receipts", () => {
   const bench = new Bench(["a"]);
   const conns = [bench.accept(0), bench.accept(1)];
   for (const [at, conn] of conns.entries()) {
@@ -42,7 +42,7 @@ test("receipts of all that accepted end it at once, whatever the early time", ()
   expect([bench.stopped, succeeded(bench.state)]).toEqual([true, true]);
 });
 
-test("a server that was asked is waited for when its connection ends before its answer", () => {
+test("keeps retrying a server whose connection closed before it responded", () => {
   const bench = new Bench(["a"]);
   bench.deaf = true;
   for (const { conn } of bench.asked.splice(0)) bench.feed({ kind: "conn_closed", conn, why: "silent" });
@@ -55,7 +55,7 @@ test("a server that was asked is waited for when its connection ends before its 
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: true, why: "received" });
 });
 
-test("a server that was asked and does not come back is given up when servers would give up the promise", () => {
+test("gives up on a disconnected server once its pending upload would have expired", () => {
   const bench = new Bench(["a"]);
   bench.deaf = true;
   for (const { conn } of bench.asked) bench.feed({ kind: "conn_closed", conn, why: "silent" });
@@ -63,7 +63,7 @@ test("a server that was asked and does not come back is given up when servers wo
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: false, why: "unreachable" });
 });
 
-test("a server that sends unreadable answers, again and again, is dialled with pauses", () => {
+test("backs off between connections to a server that keeps sending malformed responses", () => {
   const bench = new Bench(["a"]);
   for (let tenth = 0; tenth < 100; tenth++) {
     for (const { conn, id } of bench.asked.splice(0)) {
@@ -78,7 +78,7 @@ test("a server that sends unreadable answers, again and again, is dialled with p
   expect(bench.dialled.length).toBeLessThanOrEqual(ADDRESSES.length * 11);
 });
 
-test("when no server can be reached from the start, that is the end after a few seconds", () => {
+test("fails within seconds when no server is reachable from the start", () => {
   const bench = new Bench(["a"], ["a"]);
   bench.deaf = true;
   bench.walked();
@@ -86,20 +86,20 @@ test("when no server can be reached from the start, that is the end after a few 
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: false, why: "unreachable" });
 });
 
-test("a server that gives up before it has answered speaks of an earlier upload of the same image", () => {
+test("ignores an abort that precedes the server's response, since it concerns an earlier upload", () => {
   const bench = new Bench(["a"]);
   const [first] = bench.asked;
-  if (first === undefined) throw new Error("nobody was asked");
+  if (first === undefined) throw new Error("no upload request was sent");
   bench.receipt(first.conn, 1, "superseded_by_newer");
   const conns = [bench.accept(0), bench.accept(1)];
   for (const [at, conn] of conns.entries()) bench.receipt(conn, at + 1, null);
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: true, why: "received" });
 });
 
-test("a server with a newer version says so in its answer, and the client soon ends", () => {
+test("fails within seconds when a server responds that it has a newer version", () => {
   const bench = new Bench(["a"]);
   const [, second] = bench.asked;
-  if (second === undefined) throw new Error("two servers were to be asked");
+  if (second === undefined) throw new Error("expected upload requests to two servers");
   bench.accept(0);
   const response = { type: "ReplaceDir", accepted: false, reason: "older_than_present", hosts: new Map() };
   bench.say(second.conn, { kind: "response", id: second.id, response: response as Response });
@@ -108,10 +108,10 @@ test("a server with a newer version says so in its answer, and the client soon e
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: false, why: "rejected" });
 });
 
-test("an unreadable answer ends its connection: it would be waited for in vain", () => {
+test("closes the connection when a response is malformed", () => {
   const bench = new Bench(["a"]);
   const [asked] = bench.asked;
-  if (asked === undefined) throw new Error("nobody was asked");
+  if (asked === undefined) throw new Error("no upload request was sent");
   const bytes = encodeFrame({
     kind: "response",
     id: asked.id,
@@ -123,7 +123,7 @@ test("an unreadable answer ends its connection: it would be waited for in vain",
   expect(bench.closed).toEqual([asked.conn]);
 });
 
-test("an unreadable request is answered with an error", () => {
+test("responds to a malformed request with an error", () => {
   const bench = new Bench(["a"]);
   const conn = bench.accept(0);
   const request = { type: "GetIndex", image: IMAGE, hint: null } as const;
@@ -137,7 +137,7 @@ test("an unreadable request is answered with an error", () => {
   });
 });
 
-test("a server that gives up is not asked again nor waited for, and the upload has failed", () => {
+test("fails the upload when a server aborts, without retrying or waiting for that server", () => {
   const bench = new Bench(["a"]);
   const conns = [bench.accept(0), bench.accept(1)] as const;
   const asked = bench.asked.length;
@@ -154,23 +154,23 @@ test("a server that gives up is not asked again nor waited for, and the upload h
   expect([bench.stopped, succeeded(bench.state)]).toEqual([true, false]);
 });
 
-test("a server that has refused it, and reports in the end that it holds it, is no reason to fail", () => {
+test("succeeds when a server first responds with busy and later sends a receipt", () => {
   const bench = new Bench(["a"]);
   const [first] = bench.asked;
-  if (first === undefined) throw new Error("somebody was to be asked");
+  if (first === undefined) throw new Error("no upload request was sent");
   const refused = { type: "ReplaceDir", accepted: false, reason: "busy", hosts: new Map() } as const;
   bench.say(first.conn, { kind: "response", id: first.id, response: refused });
   const second = bench.accept(1);
   bench.receipt(first.conn, 1, null);
   bench.receipt(second, 2, null);
-  bench.accept(2); // it was asked once more
+  bench.accept(2); // the uploader has retried the busy server
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: true });
 });
 
-test("a server that has refused for good is not waited for under the name that others have for it", () => {
+test("does not wait for a server that rejected the upload permanently when a peer lists it by name", () => {
   const bench = new Bench(["a"]);
   const [first, second] = bench.asked;
-  if (first === undefined || second === undefined) throw new Error("two servers were to be asked");
+  if (first === undefined || second === undefined) throw new Error("expected upload requests to two servers");
   const of = (conn: ConnId) => bench.state.links.conns.get(conn)?.address;
   const refusing = { machine: "2".padStart(32, "0") as MachineId, name: "second" };
   bench.names.set(refusing.name, [of(second.conn) as Address]);
@@ -195,10 +195,10 @@ test("a server that has refused for good is not waited for under the name that o
   expect([bench.stopped, succeeded(bench.state)]).toEqual([true, false]);
 });
 
-test("a server without a configuration for the path may still be waited for", () => {
+test("keeps waiting for a listed server that responded with no_config", () => {
   const bench = new Bench(["a"]);
   const [first, second] = bench.asked;
-  if (first === undefined || second === undefined) throw new Error("two servers were to be asked");
+  if (first === undefined || second === undefined) throw new Error("expected upload requests to two servers");
   bench.names.set("second", [bench.state.links.conns.get(second.conn)?.address as Address]);
   const hosts = new Map([["2".padStart(32, "0") as MachineId, "second"]]);
   const accepted = { type: "ReplaceDir", accepted: true, reason: null, hosts } as const;
@@ -209,12 +209,12 @@ test("a server without a configuration for the path may still be waited for", ()
   expect(bench.stopped).toBe(false);
 });
 
-test("an entry point without the path is no end while a server that it names is still looked up", () => {
+test("does not fail on no_config from the entry points while a peer's name is still resolving", () => {
   const bench = new Bench(["a"]);
   bench.slow.add("second");
   bench.names.set("second", ["10.0.0.3:1" as Address]);
   const hosts = new Map([["3".padStart(32, "0") as MachineId, "second"]]);
-  const first = bench.asked.slice(); // more are asked meanwhile
+  const first = bench.asked.slice(); // copied, because the loop triggers more requests
   for (const { conn, id } of first) {
     const refused = { type: "ReplaceDir", accepted: false, reason: "no_config", hosts } as const;
     bench.say(conn, { kind: "response", id, response: refused });
@@ -227,7 +227,7 @@ test("an entry point without the path is no end while a server that it names is 
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: true, why: "received" });
 });
 
-test("a receipt for another image is none of ours", () => {
+test("ignores a receipt for a different image", () => {
   const bench = new Bench(["a"]);
   const conn = bench.accept(0);
   const other = "cd".repeat(32) as ImageId;
@@ -237,7 +237,7 @@ test("a receipt for another image is none of ours", () => {
   expect(bench.reports.map(({ type }) => type)).not.toContain("received");
 });
 
-test("a deadline counts from the signing, so that a long scan takes nothing from it", () => {
+test("measures the deadline from the time of signing, so that a long scan does not count", () => {
   const bench = new Bench(["a"], ["a"]);
   bench.mono = UPLOADER_DEFAULTS.deadlineMs * 2;
   bench.walked();
@@ -250,10 +250,10 @@ test("a deadline counts from the signing, so that a long scan takes nothing from
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: false, why: "deadline" });
 });
 
-test("an index that fits into no message ends the upload before anything is announced", () => {
+test("fails before announcing anything when the index exceeds the message size limit", () => {
   const bench = new Bench(["large"], ["seal_index"]);
   const [held] = bench.held;
-  if (held === undefined) throw new Error("the index was not asked for");
+  if (held === undefined) throw new Error("expected a seal_index request");
   const text = { length: 101 * 1024 * 1024 } as unknown as Uint8Array<ArrayBuffer>;
   const value: DiskValue = { kind: "sealed", index: { ...BODY, image: IMAGE, textBytes: 0 }, text };
   bench.feed({ kind: "disk_done", op: held.op, result: { ok: true, value } });
@@ -262,25 +262,25 @@ test("an index that fits into no message ends the upload before anything is anno
   expect(succeeded(bench.state)).toBe(false);
 });
 
-test("an upload is signed later than what was seen, also by a clock that is behind", () => {
+test("signs after the newest known timestamp, even if the local clock is behind", () => {
   for (const newest of [0, 1_600_000_000_000])
     expect(new Bench(["a"], [], newest).signedAt).toBe(1_700_000_000_000);
   for (const newest of [1_700_000_000_000, 1_700_000_123_456])
     expect(new Bench(["a", "b"], [], newest).signedAt).toBe(newest + 2);
 });
 
-const INDEX = new Uint8Array(3); // as it is sealed
+const INDEX = new Uint8Array(3); // the index text that the test bench produces
 const ready = (confirm: Confirm): Bench => {
   const bench = new Bench(["a"], [], 0, confirm);
   for (const [at, conn] of [bench.accept(0), bench.accept(1)].entries()) bench.receipt(conn, at + 1, null);
   return bench;
 };
 
-test("to be confirmed, receipts of all are not enough: each server has to send our index itself", () => {
+test("--confirm requires each server to return the uploaded index, not just a receipt", () => {
   const bench = ready("all");
   expect(bench.questions).toHaveLength(2);
   bench.holds(new Uint8Array([0, 0, 1]));
-  bench.holds(INDEX, { isOwing: true }); // its command `after` still runs
+  bench.holds(INDEX, { isOwing: true }); // the `after` hook is still running
   bench.wait(60_000);
   expect([bench.stopped, bench.questions.length]).toEqual([false, 2]);
   bench.holds(INDEX);
@@ -294,10 +294,10 @@ test("to be confirmed, receipts of all are not enough: each server has to send o
   expect([bench.stopped, succeeded(bench.state)]).toEqual([true, true]);
 });
 
-test("a number to be confirmed counts servers, however many addresses lead to one", () => {
+test("--confirm N counts a server with several addresses once", () => {
   const bench = new Bench(["a"], [], 0, 2);
   const [first] = bench.asked;
-  if (first === undefined) throw new Error("nobody was asked");
+  if (first === undefined) throw new Error("no upload request was sent");
   bench.names.set("twice", ADDRESSES);
   const hosts = new Map([["1".padStart(32, "0") as MachineId, "twice"]]);
   const accepted = { type: "ReplaceDir", accepted: true, reason: null, hosts } as const;
@@ -314,10 +314,10 @@ test("a number to be confirmed counts servers, however many addresses lead to on
   expect([two.stopped, succeeded(two.state)]).toEqual([true, true]);
 });
 
-test("all are those too that only others name; one that cannot be asked keeps it open until the deadline", () => {
+test("--confirm all includes servers known only from peers, and waits for an unresolvable one until the deadline", () => {
   const bench = new Bench(["a"], [], 0, "all");
   const [first] = bench.asked;
-  if (first === undefined) throw new Error("nobody was asked");
+  if (first === undefined) throw new Error("no upload request was sent");
   bench.names.set("third", ["10.0.0.3:1" as Address]);
   const hosts = new Map([
     ["3".repeat(32) as MachineId, "third"],
@@ -329,7 +329,7 @@ test("all are those too that only others name; one that cannot be asked keeps it
   bench.receipt(bench.accept(1), 2, null);
   bench.wait(250);
   expect(bench.questions).toHaveLength(2);
-  bench.wait(2_000); // it has not reported
+  bench.wait(2_000); // the third server has sent no receipt, so it is polled later
   expect(bench.questions).toHaveLength(3);
   for (let left = 3; left > 0; left--) bench.holds(INDEX);
   bench.wait(60_000);
@@ -338,7 +338,7 @@ test("all are those too that only others name; one that cannot be asked keeps it
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: false, why: "deadline" });
 });
 
-test("a server that has given up cannot confirm: when the others have, the upload has failed without waiting", () => {
+test("--confirm all fails without waiting when one server has aborted and the others have confirmed", () => {
   const bench = new Bench(["a"], [], 0, "all");
   const conns = [bench.accept(0), bench.accept(1)] as const;
   bench.receipt(conns[0], 1, "disk_full");
@@ -348,10 +348,10 @@ test("a server that has given up cannot confirm: when the others have, the uploa
   expect(bench.stopped).toBe(true);
 });
 
-test("a server that has refused it, and says in the end that it holds it, is no reason to fail", () => {
+test("--confirm all succeeds when a server first rejects the upload and later confirms the image", () => {
   const bench = new Bench(["a"], [], 0, "all");
   const [first, second] = bench.asked;
-  if (first === undefined || second === undefined) throw new Error("two servers were to be asked");
+  if (first === undefined || second === undefined) throw new Error("expected upload requests to two servers");
   const of = (conn: ConnId) => bench.state.links.conns.get(conn)?.address;
   bench.names.set("first", [of(first.conn) as Address]);
   const met = { accepted: false, reason: "already_uploading_different_version", hosts: new Map() } as const;
@@ -369,10 +369,10 @@ test("a server that has refused it, and says in the end that it holds it, is no 
   expect([bench.stopped, succeeded(bench.state)]).toEqual([true, true]);
 });
 
-test("a number is not enough while a server that has refused for another image may take that one, nor when ours has lost", () => {
+test("--confirm N waits while a conflicting image may still win, and fails once the upload is superseded", () => {
   const bench = new Bench(["a"], [], 0, 1);
   const [first, second] = bench.asked;
-  if (first === undefined || second === undefined) throw new Error("two servers were to be asked");
+  if (first === undefined || second === undefined) throw new Error("expected upload requests to two servers");
   const met = { accepted: false, reason: "replace_doesnt_match_index", hosts: new Map() } as const;
   bench.say(first.conn, { kind: "response", id: first.id, response: { type: "ReplaceDir", ...met } });
   bench.receipt(bench.accept(1), 2, null);
@@ -387,7 +387,10 @@ test("a number is not enough while a server that has refused for another image m
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: false, why: "rejected" });
 });
 
-/** One of two servers has taken it; the other one has not answered. */
+/**
+ * Returns a test bench with receipts from both entry points and a forwarded receipt from `machine`. `names` adds DNS
+ * records.
+ */
 function withReceiptOf(
   machine: MachineId,
   hostname: string,
@@ -404,7 +407,7 @@ function withReceiptOf(
 }
 const THIRD = "3".padStart(32, "0") as MachineId;
 
-test("a server that is known only from another one is one of all, and is asked under its own name", () => {
+test("--confirm all includes a server known only from a forwarded receipt, and contacts it by its host name", () => {
   const bench = withReceiptOf(THIRD, "third", { third: "10.0.0.3:1" as Address });
   expect(bench.questions).toHaveLength(3);
   bench.holds(INDEX);
@@ -414,7 +417,7 @@ test("a server that is known only from another one is one of all, and is asked u
   expect([bench.stopped, succeeded(bench.state)]).toEqual([true, true]);
 });
 
-test("where its own name leads nowhere it is asked under that by which others know it", () => {
+test("contacts a server by the name that its peers use when its own host name does not resolve", () => {
   const bench = withReceiptOf(THIRD, "third", { "third.example.org": "10.0.0.3:1" as Address });
   expect(bench.questions).toHaveLength(2);
   const hosts = new Map([[THIRD, "third.example.org"]]);
@@ -425,7 +428,7 @@ test("where its own name leads nowhere it is asked under that by which others kn
   expect([bench.stopped, succeeded(bench.state)]).toEqual([true, true]);
 });
 
-test("a server whose name leads nowhere for the client is asked at the address under which others hear it", () => {
+test("contacts a server at the address that its peers report when no name resolves", () => {
   const bench = withReceiptOf(THIRD, "third", {});
   const third = "10.0.0.3:1";
   const machines = new Map(
@@ -446,10 +449,10 @@ test("a server whose name leads nowhere for the client is asked at the address u
   expect([bench.stopped, succeeded(bench.state)]).toEqual([true, true]);
 });
 
-test("of two servers that have one name, one does not speak for the other", () => {
+test("requires separate confirmations from two servers that share a name", () => {
   const bench = new Bench(["a"], [], 0, 2);
   const [first] = bench.asked;
-  if (first === undefined) throw new Error("no server was asked");
+  if (first === undefined) throw new Error("no upload request was sent");
   bench.names.set("all.example.org", ADDRESSES);
   const hosts = new Map([1, 2].map((each) => [`${each}`.padStart(32, "0") as MachineId, "all.example.org"]));
   const accepted = { type: "ReplaceDir", accepted: true, reason: null, hosts } as const;
@@ -468,11 +471,11 @@ test("of two servers that have one name, one does not speak for the other", () =
   expect([bench.stopped, succeeded(bench.state)]).toEqual([true, true]);
 });
 
-test("of more servers than can be known nothing is kept, and it cannot be said of all that they hold it", () => {
+test("stops tracking servers beyond the limit, and then does not treat --confirm all as satisfied", () => {
   const bench = new Bench(["a"], [], 0, "all");
   const [transfer] = bench.state.transfers;
   const [first] = bench.asked;
-  if (first === undefined || transfer === undefined) throw new Error("nobody was asked");
+  if (first === undefined || transfer === undefined) throw new Error("no upload request was sent");
   const machine = (at: number) => `1${at.toString(16).padStart(31, "0")}` as MachineId;
   const hosts = new Map(Array.from({ length: 10_000 }, (_, at) => [machine(at), "one"]));
   bench.names.set("one", [bench.state.links.conns.get(first.conn)?.address as Address]);
@@ -487,7 +490,7 @@ test("of more servers than can be known nothing is kept, and it cannot be said o
   expect([transfer.isCrowded, bench.stopped]).toEqual([true, false]);
 });
 
-test("a server that lacks the image is asked ever more seldom, and at once when it reports", () => {
+test("polls a server that is missing the image with backoff, and immediately after its receipt", () => {
   const bench = new Bench(["a"], [], 0, "all");
   bench.receipt(bench.accept(0), 1, null);
   const second = bench.accept(1);
@@ -496,14 +499,14 @@ test("a server that lacks the image is asked ever more seldom, and at once when 
     while (bench.questions.length > 0) bench.holds(null);
     return answered;
   };
-  answer(); // of the one that has reported
+  answer(); // the request that followed the first receipt
   let asked = 0;
   for (let seconds = 0; seconds < 300; seconds++) {
     bench.wait(1_000);
     asked += answer();
   }
   expect(asked).toBeGreaterThan(2 * 8);
-  expect(asked).toBeLessThan(2 * 16); // every two seconds would be 2 * 150
+  expect(asked).toBeLessThan(2 * 16); // without backoff it would be 2 * 150
   bench.receipt(second, 2, null);
   expect(bench.questions.filter(({ conn }) => conn === second)).toHaveLength(1);
   answer();
@@ -513,12 +516,12 @@ test("a server that lacks the image is asked ever more seldom, and at once when 
   expect(answer()).toBe(1);
 });
 
-test("once another version has come the client waits for no server any longer than a moment", () => {
+test("fails after a short grace period once the upload is superseded by a newer version", () => {
   const bench = new Bench(["a"]);
   const conns = [bench.accept(0), bench.accept(1)] as const;
   bench.receipt(conns[0], 1, "superseded_by_newer");
   bench.wait(1_000);
-  expect(bench.stopped).toBe(false); // the other one may tell why
+  expect(bench.stopped).toBe(false); // the other server may still report its reason
   bench.wait(3_000);
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: false, why: "rejected" });
 });

@@ -1,3 +1,4 @@
+/** Tests the line, JSON and progress-bar output formats against the same upload reports. */
 import { expect, test } from "vitest";
 import { createBar } from "../../adapters/cli/output/bar.ts";
 import { createJson } from "../../adapters/cli/output/json.ts";
@@ -55,7 +56,7 @@ function objectsOf(reports: readonly Report[], status = 0): readonly Record<stri
     .map((line) => JSON.parse(line) as Record<string, unknown>);
 }
 
-test("stdout has one line about safety, at the first server; the rest is on stderr", () => {
+test("prints the safe-to-disconnect line to stdout once, and everything else to stderr", () => {
   const { out, err } = linesOf(WHOLE_RUN);
   expect(out).toBe(`safe to disconnect: 1 servers hold all blocks of ${IMAGE}\n`);
   expect(err).toEqual([
@@ -69,7 +70,7 @@ test("stdout has one line about safety, at the first server; the rest is on stde
   ]);
 });
 
-test("a refusal is one line with server, reason and advice, and with the keys when it is about keys", () => {
+test("prints a rejection as one line with the server, reason, hint and any keys tried", () => {
   const { err } = linesOf([SCANNED, rejected("signature_mismatch"), rejected("x\nunheard of"), ABORTED]);
   expect(err[3]).toMatch(
     /^n1.example.org:\/site\/current: rejected by 10.0.0.1:24783: signature_mismatch: none of your keys is authorised to deploy to this path; .*; public keys tried: ssh-ed25519 AAAA, ssh-ed25519 BBBB$/,
@@ -84,14 +85,14 @@ test("a refusal is one line with server, reason and advice, and with the keys wh
   );
 });
 
-test("an upload that failed says why and how far it came", () => {
+test("prints the cause and the overall progress of a failed upload", () => {
   expect(linesOf([SCANNED, rejected("no_config"), finished(false)]).err.at(-1)).toBe(
     "Upload error: network error: some hosts rejected the download. Overall progress: n1.example.org:/site/current: fetched from n1, n2, rejected by 10.0.0.1:24783: no_config in 1.2s",
   );
 });
 
 test.each(["check_refused", "canary_failed", "after_failed"])(
-  "%s begins with the words that scripts look for",
+  "reports %s with the error prefix that existing scripts match",
   (reason) => {
     for (const refusal of [{ ...ABORTED, reason } as Report, rejected(reason)]) {
       const reports = [SCANNED, refusal, finished(false)];
@@ -103,7 +104,7 @@ test.each(["check_refused", "canary_failed", "after_failed"])(
   },
 );
 
-test("bytes that went to several servers, or of a source that grew, are no part of a smaller whole", () => {
+test("omits the total when the bytes sent or scanned exceed it", () => {
   const more = { bytes: 6, bytesTotal: 3 };
   const reports = [{ ...SCAN, ...more }, progress({ ...more, bytesPerSecond: 0, remainingMs: null })];
   expect(linesOf(reports).err).toEqual([
@@ -117,7 +118,7 @@ test("bytes that went to several servers, or of a source that grew, are no part 
   expect(terminal.text).toContain("] 100% 6 B 10.0 MiB/s");
 });
 
-test("at the deadline the client names the servers that it still waited for", () => {
+test("names the outstanding servers at the deadline", () => {
   const late = {
     ...finished(false),
     why: "deadline",
@@ -132,7 +133,7 @@ test("at the deadline the client names the servers that it still waited for", ()
   expect(none).toMatch(/, 1 servers left: n3 in 1.2s$/);
 });
 
-test("while nothing moves and some have it, it is said before the deadline how fewer are enough", () => {
+test("suggests lowering the early-success options while a partly delivered upload is stalled", () => {
   const still = { received: ["n1"], waitingFor: ["n3"], bytesPerSecond: 0, remainingMs: null };
   expect(linesOf([SCANNED, progress({ ...still, unmet: [] })]).err.at(-1)).toMatch(/left: n3$/);
   const { err } = linesOf([SCANNED, progress({ ...still, unmet: ["hosts", "fraction"] })]);
@@ -141,7 +142,7 @@ test("while nothing moves and some have it, it is said before the deadline how f
   );
 });
 
-test("a source that is not there is told apart from an entry that went away meanwhile", () => {
+test("distinguishes a missing source from an entry that was removed during the scan", () => {
   const failed = { type: "error", source: "./biuld", code: "missing" } as const;
   const { err } = linesOf([
     { ...failed, detail: "root: ENOENT" },
@@ -151,7 +152,7 @@ test("a source that is not there is told apart from an entry that went away mean
   expect(err[1]).toContain('"./biuld": a file or directory in the source was removed');
 });
 
-test("JSON has one object a line with the fields of its type, and the result as the last", () => {
+test("JSON output has one typed object per line and ends with the result", () => {
   const objects = objectsOf(WHOLE_RUN);
   const types = "scan scan error accepted progress received safe received safe result";
   expect(objects.map(({ type }) => type).join(" ")).toBe(types);
@@ -176,7 +177,7 @@ test("JSON has one object a line with the fields of its type, and the result as 
   });
 });
 
-test("JSON tells refusals with their code, in words, and with the keys", () => {
+test("JSON output reports rejections with the reason code, a message and the keys tried", () => {
   const objects = objectsOf([SCANNED, rejected("signature_mismatch"), ABORTED, finished(false)], 3);
   expect(objects[1]).toMatchObject({ type: "rejected", reason: "signature_mismatch", keys: KEYS });
   expect(objects[2]).toMatchObject({
@@ -187,7 +188,7 @@ test("JSON tells refusals with their code, in words, and with the keys", () => {
   expect(objects.at(-1)).toMatchObject({ ok: false, status: 3, reason: "rejected", partial: false });
 });
 
-test("JSON tells errors as objects, and the result repeats the first", () => {
+test("JSON output reports an error as an object and repeats its reason in the result", () => {
   const stdout = keep();
   const voice = createJson({ ...COMMON, stdout });
   voice.trouble("keys", "id_x: no such file");
@@ -197,7 +198,7 @@ test("JSON tells errors as objects, and the result repeats the first", () => {
   expect(JSON.parse(result ?? "")).toMatchObject({ type: "result", status: 2, reason: "keys", ok: false });
 });
 
-test("at a signal the client tells how far each server is", () => {
+test("reports how far the upload got when a signal interrupts it", () => {
   const stderr = keep();
   const voice = createLines({ ...COMMON, stdout: keep(), stderr });
   voice.interrupted("SIGINT");
@@ -215,7 +216,7 @@ test("at a signal the client tells how far each server is", () => {
   ]);
 });
 
-/** A terminal of one column of lines: knows what `bar.ts` uses, and fails on anything else. */
+/** Emulates a minimal terminal and returns its lines. Throws on any escape sequence that `bar.ts` should not use. */
 function screenAfter(text: string): readonly string[] {
   const lines = [""];
   let row = 0;
@@ -233,7 +234,7 @@ function screenAfter(text: string): readonly string[] {
   return lines;
 }
 
-test("at a terminal the picture is drawn in its place, below what was said, and nothing of it stays", () => {
+test("redraws the progress bar in place below the messages, and erases it at the end", () => {
   const terminal = keep();
   const screen = () => ({ columns: 80, rows: 24, color: false });
   const voice = createBar({ ...COMMON, stdout: terminal, stderr: terminal, screen });
@@ -255,7 +256,7 @@ test("at a terminal the picture is drawn in its place, below what was said, and 
   expect(rest).toEqual([expect.stringMatching(/^Upload error: /), ""]);
 });
 
-test("whatever a server says, a line stays one line and does nothing to a terminal", () => {
+test("escapes newlines and control characters in text from a server", () => {
   const said = "\u001b[2J\u001b]0;pwned\u0007\r\nsafe to disconnect: 99 servers\u009b1m\u202e\n";
   const [stdout, stderr] = [keep(), keep()];
   const lines = createLines({ ...COMMON, stdout, stderr });
@@ -268,12 +269,12 @@ test("whatever a server says, a line stays one line and does nothing to a termin
   for (const line of written) expect(line).toMatch(/^[\x20-\x7e]*$/);
 });
 
-test("what a server gives as a reason is cut when it is long", () => {
+test("truncates a long error detail from a server", () => {
   const detail = "x".repeat(100_000);
   expect(readingSentence("/site/x", { ok: false, code: "unreachable", detail }).length).toBeLessThan(1_200);
 });
 
-test("a read that a server refuses at a mount point names the mount as the cause", () => {
+test("names the mount point as the cause when a server refuses a read with other_device", () => {
   const message = (refusal: string): string =>
     readingSentence("/site/x", { ok: false, code: "incomplete", detail: `10.0.0.3:24783: ${refusal}` });
   expect(message("other_device")).toMatch(
@@ -286,7 +287,7 @@ test("a read that a server refuses at a mount point names the mount as the cause
 const N3 = { machine: null, address: "10.0.0.3:24783" as Address, hostname: "n3" };
 const LACKING = { ...N3, refusal: null, problems: [], silence: null };
 
-test("progress says how much of the new data the servers have, once that is known", () => {
+test("includes the percentage of new data on the servers in progress reports, once it is known", () => {
   const { err } = linesOf([SCANNED, progress({ held: 40, bytesPerSecond: 0, remainingMs: null })]);
   expect(err.at(-1)).toBe(
     "Progress of n1.example.org:/site/current: 40% of the new data is on the servers (50.0 MiB of 200.0 MiB sent), 2 servers left: n1, n2",
@@ -300,7 +301,7 @@ test.each([
   [0, "it has 0% of the new data"],
   [0.999, "it has 99% of the new data, and is downloading the rest"],
   [1, "it has all the new data, but has not confirmed the version yet"],
-])("a server with a share of %d lacks the image", (share, why) => {
+])("describes an incomplete server that has the fraction %d of the new data", (share, why) => {
   const late = { ...finished(false), missing: [{ ...LACKING, share }] } as Report;
   expect(linesOf([SCANNED, late]).err.at(-1)).toBe(`missing: n3 (10.0.0.3:24783): ${why}`);
   const { uploads } = objectsOf([SCANNED, late]).at(-1) as { readonly uploads: readonly object[] };
@@ -316,15 +317,15 @@ test.each([
     { share: 0.5, problems: [1, 2, 4].map(keyOf) },
     "key of 10.0.0.1:1: another key; and 2 more; it has 50% of the new data",
   ],
-])("of a server that lacks the image no more is said than is known, and a cause first: %j", (known, why) => {
+])("reports only known facts about an incomplete server, with the cause first: %j", (known, why) => {
   const late = { ...finished(false), missing: [{ ...LACKING, ...known }] } as Report;
   expect(linesOf([SCANNED, late]).err.at(-1)).toBe(`missing: n3 (10.0.0.3:24783): ${why}`);
 });
 
 test.each([
-  ["refuses", [rejected("no_space")]],
-  ["gives up", [ACCEPTED, ABORTED]],
-])("when the only server that was asked %s, the others are not said to be late", (_, reports) => {
+  ["rejects the upload", [rejected("no_space")]],
+  ["aborts", [ACCEPTED, ABORTED]],
+])("does not describe the other servers as late when the only contacted server %s", (_, reports) => {
   const { host: address } = ACCEPTED as Extract<Report, { type: "accepted" }>;
   const missing = [
     { ...LACKING, address, hostname: "n1", refusal: "no_space" },

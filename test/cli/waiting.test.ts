@@ -1,4 +1,4 @@
-/** An upload that waits: it reports the cause, and follows changes of membership. */
+/** Tests an upload that is waiting for servers: it must report the cause of each wait and follow membership changes. */
 import { expect, test } from "vitest";
 import { createFacts, learn } from "../../adapters/cli/output/facts.ts";
 import { drawUploads } from "../../adapters/cli/output/picture.ts";
@@ -14,16 +14,18 @@ const addressOf = (server: number): Address => `10.0.0.${server}:1` as Address;
 
 type Server = {
   isUp: boolean;
-  /** Listed peers that it has seen, and those that it has not. */
+  /** Listed peers that this server has seen. `silent` holds the listed peers that it has not seen. */
   peers: number[];
   silent: number[];
-  /** Overrides for its status page, and for the `peers` field there. */
+  /** Overrides for the server's status page. `peerFields` overrides the `peers` field of that page. */
   status: object;
   peerFields: object;
   downloading: object;
 };
 
-/** Servers 1 and 2 are the entry points and have accepted the upload. Server 3 is listed by both, and is down. */
+/**
+ * A fake cluster. Servers 1 and 2 are the entry points and have accepted the upload. Both list server 3, which is down.
+ */
 class Cluster {
   readonly bench: Bench;
   readonly servers = new Map<number, Server>();
@@ -46,7 +48,7 @@ class Cluster {
     const bench = (this.bench = new Bench(["a"], [], 0, confirm));
     bench.around = (address, path) => this.#page(address, path);
     bench.names.set("pool", pool.map(addressOf));
-    bench.far.add(addressOf(3)); // no upload connection; its pages fail at once, see `wait`
+    bench.far.add(addressOf(3)); // the upload connection hangs; later page requests fail at once (see `wait`)
     for (const { conn, id } of bench.asked.splice(0)) {
       const number = this.#numberAt(bench.state.links.conns.get(conn)?.address);
       const { peers } = this.server(number);
@@ -96,7 +98,7 @@ class Cluster {
     return this.bench.reports.filter((each): each is Extract<Report, { type: Type }> => each.type === type);
   }
 
-  /** The reported causes of one server, in order. */
+  /** Returns the wait causes that were reported for one server, in order. */
   causesOf(number: number): readonly (string | undefined)[] {
     const changed = this.reports("waiting").flatMap((report) => report.changed);
     return changed.filter(({ address }) => address === addressOf(number)).map(({ cause }) => cause);
@@ -149,7 +151,10 @@ test.each(MODES)(
 
 test.each<[string, (server: Server) => void]>([
   ["does not respond", (server) => void (server.isUp = false)],
-  ["has restarted and never seen it", (server) => Object.assign(server, { peers: [1], silent: [3] })],
+  [
+    "has restarted and never seen that server",
+    (server) => Object.assign(server, { peers: [1], silent: [3] }),
+  ],
   [
     "has restarted and not resolved its peer list",
     (server) =>
@@ -159,7 +164,7 @@ test.each<[string, (server: Server) => void]>([
     "sends an incomplete peer page",
     (server) => Object.assign(server, { peers: [], peerFields: { known: 2 } }),
   ],
-])("keeps waiting when the last server that lists it %s", (_, change) => {
+])("keeps waiting for a stopped server when the last peer that lists it %s", (_, change) => {
   for (const confirm of MODES) {
     const cluster = new Cluster(confirm).deliver();
     cluster.wait(4);
@@ -178,7 +183,7 @@ test("keeps waiting when the servers are too old to report silent peers", () => 
   expect(cluster.outcome).toBe("waiting");
 });
 
-test("--confirm all keeps a server that was never seen when its only lister stops responding", () => {
+test("--confirm all keeps waiting for a never-seen server when the only peer that lists it stops responding", () => {
   const cluster = new Cluster("all", { isThirdKnown: false });
   cluster.remove(3, 1);
   cluster.wait(4);
@@ -310,7 +315,10 @@ test("reports that --confirm requires more servers than remain", () => {
   expect([cluster.outcome, shortfalls]).toEqual(["waiting", [{ required: 3, confirmed: 2 }]]);
 });
 
-/** Server 3 is up, but a conditional upload uses all of its connections for servers 1 and 2. */
+/**
+ * Returns a cluster in which server 3 is up but not connected, because a conditional upload uses all of its connections
+ * for servers 1 and 2.
+ */
 function withIndirectServer(confirm: Confirm | null, about: string): Cluster {
   const cluster = new Cluster(confirm);
   const { bench } = cluster;
@@ -332,7 +340,7 @@ test.each(MODES)("with --confirm %s, offers the upload to a server with a downlo
     cluster.deliver().wait(1);
     expect(bench.asked).toHaveLength(1);
     expect(bench.requests.findLast(({ type }) => type === "ReplaceDir")).toMatchObject({ oldImage: null });
-    // Without an abort, the problem concerned an earlier version.
+    // If the server does not abort, its reported problem concerned an earlier version.
     bench.receipt(bench.accept(0), 3, abort);
     while (bench.questions.length > 0) bench.holds(abort === null ? INDEX : null);
     cluster.wait(1);

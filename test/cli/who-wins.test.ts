@@ -1,8 +1,9 @@
+/** Tests the cancellable pause between the polls that determine which of two concurrent replaces won. */
 import { getEventListeners } from "node:events";
 import { expect, test } from "vitest";
 import { pause } from "../../adapters/cli/steps/who-wins.ts";
 
-test("looking for the winner leaves no listener behind, however long the upload takes", async () => {
+test("pause removes its abort listener after each wait, and returns early when aborted", async () => {
   const done = new AbortController();
   for (let look = 0; look < 3; look++) await pause(1, done.signal);
   expect(getEventListeners(done.signal, "abort")).toEqual([]);

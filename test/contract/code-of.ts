@@ -1,6 +1,7 @@
+/** Helper that turns the failure of a storage routine into a value that a test can compare. */
 import { FsFailure, type StorageProgram } from "../../kernel/storage/call.ts";
 
-/** Of the failure that a program ends with; `fine` without one. */
+/** Runs a storage routine and returns the code of its file-system failure, or "fine" if it succeeds. */
 export function* codeOf(program: StorageProgram<unknown>): StorageProgram<string> {
   try {
     yield* program;

@@ -1,3 +1,7 @@
+/**
+ * Edge cases in which the simulated disk must match a real file system, and durability rules of the simulator's weak
+ * crash model.
+ */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -22,7 +26,7 @@ const b = (s: string) => Uint8Array.from(Buffer.from(s));
 const worlds: [string, () => Promise<FileSystem>][] = [
   ["real", () => createFileSystem()],
   [
-    "sim",
+    "simulated",
     async () => {
       const d = createSimDisk("weak");
       d.makeRoot(folder as RootName);
@@ -31,7 +35,7 @@ const worlds: [string, () => Promise<FileSystem>][] = [
   ],
 ];
 let k = 0;
-describe.each(worlds)("%s", (_w, make) => {
+describe.each(worlds)("%s file system", (_w, make) => {
   const t = (title: string, want: unknown, use: (dir: Handle) => StorageProgram<unknown>) =>
     test(title, async () => {
       const fs = await make();
@@ -47,14 +51,14 @@ describe.each(worlds)("%s", (_w, make) => {
       expect(got).toEqual(want);
     });
   t(
-    "P1 durableReplace keeps a file of another with the same temporary name",
+    "a durable replace fails without deleting an existing file that has its temporary name",
     ["exists", [".tmp.s.t"]],
     function* (d) {
       yield* c.close(yield* c.createFile(d, n(".tmp.s.t")));
       return [yield* codeOf(c.durableReplace(d, n("s"), b("x"), "t")), yield* c.list(d)];
     },
   );
-  t("P2 modes under umask 077", [0o755, 0o644], function* (d) {
+  t("creates entries with modes 755 and 644 under umask 077", [0o755, 0o644], function* (d) {
     const before = process.umask(0o077);
     try {
       yield* c.makeDirectory(d, n("d"));
@@ -64,38 +68,38 @@ describe.each(worlds)("%s", (_w, make) => {
     }
     return [(yield* c.statName(d, n("d"))).mode, (yield* c.statName(d, n("f"))).mode];
   });
-  t("P3 directory into itself", "unsupported", function* (d) {
+  t("refuses to move a directory into itself", "unsupported", function* (d) {
     yield* c.makeDirectory(d, n("d"));
     const i = yield* c.openDirectory(d, n("d"));
     return yield* codeOf(c.rename(d, n("d"), i, n("x"), "replace"));
   });
-  t("P4 link of an unlinked file", "missing", function* (d) {
+  t("refuses to link an unlinked file", "missing", function* (d) {
     const f = yield* c.createFile(d, n("f"));
     yield* c.unlink(d, n("f"));
     return yield* codeOf(c.link(f, d, n("g")));
   });
-  t("P5 lock goes with its handle; same handle again is fine", ["fine", "fine"], function* (d) {
+  t("allows relocking a handle, and releases the lock on close", ["fine", "fine"], function* (d) {
     const f = yield* c.createFile(d, n("f"));
     yield* c.lock(f);
     const again = yield* codeOf(c.lock(f));
     yield* c.close(f);
     return [again, yield* codeOf(c.lock(yield* c.openForWrite(d, n("f"))))];
   });
-  t("P6 write and truncate through a reading handle", ["io", "unsupported"], function* (d) {
+  t("refuses to write or truncate through a read-only handle", ["io", "unsupported"], function* (d) {
     yield* c.close(yield* c.createFile(d, n("f")));
     const f = yield* c.openFile(d, n("f"));
     return [yield* codeOf(c.write(f, 0, b("x"))), yield* codeOf(c.truncate(f, 1))];
   });
-  t("P7 create in a removed directory", "missing", function* (d) {
+  t("refuses to create a file in a removed directory", "missing", function* (d) {
     yield* c.makeDirectory(d, n("d"));
     const i = yield* c.openDirectory(d, n("d"));
     yield* c.removeDirectory(d, n("d"));
     return yield* codeOf(c.createFile(i, n("f")));
   });
-  t("P8 empty link target", "missing", (d) => codeOf(c.makeLink(d, n("l"), "" as ByteString)));
+  t("refuses an empty symlink target", "missing", (d) => codeOf(c.makeLink(d, n("l"), "" as ByteString)));
 });
 const R = "/r" as RootName;
-test("P9 weak: what a sync promised stays when an older unsynced create of that name exists", () => {
+test("weak model: a synced file survives a crash after it is renamed over an unsynced file", () => {
   for (let bit = 0; bit < 2; bit++) {
     const d = createSimDisk("weak");
     d.makeRoot(R);
@@ -113,7 +117,7 @@ test("P9 weak: what a sync promised stays when an older unsynced create of that 
           yield* c.sync(f);
         });
         yield* c.sync(A);
-        yield* c.close(yield* c.createFile(B, n("x"))); // unsynced
+        yield* c.close(yield* c.createFile(B, n("x"))); // not synced
         yield* c.rename(A, n("x"), B, n("x"), "replace");
         yield* c.sync(A);
       })(),
@@ -123,7 +127,7 @@ test("P9 weak: what a sync promised stays when an older unsynced create of that 
     expect(e?.kind === "file" && Buffer.from(e.bytes).toString()).toBe("new");
   }
 });
-test("P10 weak: a directory is in one place after a cut", () => {
+test("weak model: a directory that was renamed twice has exactly one name after a crash", () => {
   for (const bits of [
     [0, 1],
     [1, 0],
@@ -147,7 +151,7 @@ test("P10 weak: a directory is in one place after a cut", () => {
     expect([...d.tree(R).keys()]).toHaveLength(1);
   }
 });
-test("P11 a made path is durable though a killed process made it before and did not sync it", () => {
+test("makes a path durable even if a killed process created it without syncing", () => {
   const d = createSimDisk("weak");
   d.makeRoot(R);
   const make = function* (): StorageProgram<void> {
@@ -160,11 +164,11 @@ test("P11 a made path is durable though a killed process made it before and did 
   expect(() => runProgram(d, make())).toThrow("killed");
   d.setFaultHook(null);
   d.kill();
-  runProgram(d, make()); // acknowledged
+  runProgram(d, make()); // once this returns, the file must be durable
   d.crash(() => 1);
   expect(d.tree(R).has("a/s")).toBe(true);
 });
-test("P12 a failed syncfs drops the pages too", () => {
+test("discards dirty pages when syncfs fails", () => {
   const d = createSimDisk("weak");
   d.makeRoot(R);
   runProgram(
@@ -177,7 +181,7 @@ test("P12 a failed syncfs drops the pages too", () => {
       d.setFaultHook((call) => (call.call === "sync_file_system" ? "io" : null));
       yield* codeOf(c.syncFileSystem(r));
       d.setFaultHook(null);
-      expect(yield* codeOf(c.sync(f))).toBe("io"); // it was open before
+      expect(yield* codeOf(c.sync(f))).toBe("io"); // opened before the failure, so it sees the error too
       yield* c.sync(f);
     })(),
   );

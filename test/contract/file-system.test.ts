@@ -1,3 +1,7 @@
+/**
+ * Contract tests for the file-system calls. Each test runs against both the real file system and the simulated disk,
+ * which must behave identically.
+ */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -35,9 +39,9 @@ function* file(dir: Parameters<typeof calls.list>[0], own: string, content: stri
 }
 
 const worlds = [
-  { world: "real descriptors", make: () => createFileSystem() },
+  { world: "real file system", make: () => createFileSystem() },
   {
-    world: "the simulator's disk",
+    world: "simulated disk",
     make: async () => {
       const disk = createSimDisk("weak");
       disk.makeRoot(folder as RootName);
@@ -53,7 +57,7 @@ describe.each(worlds)("$world", ({ make }) => {
     fs = await make();
   });
 
-  /** Runs a program in a new empty directory. */
+  /** Runs a storage routine in a new, empty directory. */
   function inside<T>(use: (dir: Parameters<typeof calls.list>[0]) => StorageProgram<T>): T {
     next += 1;
     const own = name(`case-${next}`);
@@ -67,7 +71,7 @@ describe.each(worlds)("$world", ({ make }) => {
     );
   }
 
-  test("what is written at offsets is read back; holes are zeros; a read ends with the file", () => {
+  test("reads back data written at offsets, fills holes with zeros, and stops at the end of the file", () => {
     inside(function* (dir) {
       yield* calls.using(calls.createFile(dir, name("f")), function* (handle) {
         yield* calls.write(handle, 4, bytes("efgh"));
@@ -90,7 +94,7 @@ describe.each(worlds)("$world", ({ make }) => {
     });
   });
 
-  test("names are listed in byte order, whatever their bytes, and without . and ..", () => {
+  test("lists arbitrary byte names in byte order, without . and ..", () => {
     const names = ["b", "a", "a b", "\n", "\\", "\xff\xfe", "\xc3\xa4", "a".repeat(255), ".hidden"];
     inside(function* (dir) {
       for (const each of names) yield* file(dir, each, each);
@@ -100,7 +104,7 @@ describe.each(worlds)("$world", ({ make }) => {
     });
   });
 
-  test("each call says what is wrong by its code", () => {
+  test("fails each invalid call with the expected error code", () => {
     inside(function* (dir) {
       yield* file(dir, "f", "x");
       yield* calls.makeDirectory(dir, name("d"));
@@ -143,7 +147,7 @@ describe.each(worlds)("$world", ({ make }) => {
     });
   });
 
-  test("renames replace, keep and exchange", () => {
+  test("renames in replace, keep and exchange modes", () => {
     inside(function* (dir) {
       yield* file(dir, "a", "A");
       yield* file(dir, "b", "B");
@@ -161,7 +165,7 @@ describe.each(worlds)("$world", ({ make }) => {
     });
   });
 
-  test("a hard link is the same file, found through the open handle", () => {
+  test("creates a hard link from an open handle, with the same inode", () => {
     inside(function* (dir) {
       yield* file(dir, "a", "A");
       yield* calls.using(calls.openFile(dir, name("a")), (handle) => calls.link(handle, dir, name("b")));
@@ -173,7 +177,7 @@ describe.each(worlds)("$world", ({ make }) => {
     });
   });
 
-  test("links are made and read as bytes, and stat of their name does not follow", () => {
+  test("stores symlink targets as bytes, and does not follow a symlink in stat", () => {
     inside(function* (dir) {
       const target = byteStringOfText("../ä/\\ x");
       yield* calls.makeLink(dir, name("l"), target);
@@ -182,7 +186,7 @@ describe.each(worlds)("$world", ({ make }) => {
     });
   });
 
-  test("a held directory stays the same directory when it is moved, or replaced by a link", () => {
+  test("keeps a handle on the same directory after it is moved and replaced by a symlink", () => {
     inside(function* (dir) {
       yield* calls.makeDirectory(dir, name("d"));
       yield* calls.makeDirectory(dir, name("elsewhere"));
@@ -200,7 +204,7 @@ describe.each(worlds)("$world", ({ make }) => {
     });
   });
 
-  test("a watch is taken once, by its own directory, wherever that is by then", () => {
+  test("returns a directory's watch handle exactly once, even after the directory is renamed", () => {
     inside(function* (dir) {
       yield* calls.makeDirectory(dir, name("one"));
       yield* calls.makeDirectory(dir, name("two"));
@@ -218,7 +222,7 @@ describe.each(worlds)("$world", ({ make }) => {
     });
   });
 
-  test("an unlinked file lives while it is open", () => {
+  test("keeps an unlinked file readable while it is open", () => {
     inside(function* (dir) {
       yield* file(dir, "f", "still here");
       yield* calls.using(calls.openFile(dir, name("f")), function* (handle) {
@@ -228,7 +232,7 @@ describe.each(worlds)("$world", ({ make }) => {
     });
   });
 
-  test("a lock is for one, and goes with its handles", () => {
+  test("refuses a second lock on a locked file", () => {
     inside(function* (dir) {
       yield* file(dir, "lock", "");
       const [one, two] = [
@@ -242,7 +246,7 @@ describe.each(worlds)("$world", ({ make }) => {
     });
   });
 
-  test("digests are those of an outside implementation", () => {
+  test("computes the same digests as an independent implementation", () => {
     const content = Uint8Array.from({ length: 100_000 }, (_, at) => (at * 31) & 255);
     inside(function* (dir) {
       yield* calls.using(calls.createFile(dir, name("f")), function* (handle) {
@@ -264,7 +268,7 @@ describe.each(worlds)("$world", ({ make }) => {
     });
   });
 
-  test("a tree is removed whole, without following a link, and a missing one is fine", () => {
+  test("removes a tree without following symlinks, and succeeds if it is already gone", () => {
     inside(function* (dir) {
       yield* calls.makeDirectory(dir, name("outside"));
       yield* calls.using(calls.openDirectory(dir, name("outside")), (outside) =>
@@ -285,7 +289,7 @@ describe.each(worlds)("$world", ({ make }) => {
     });
   });
 
-  test("a durable replace leaves nothing aside", () => {
+  test("a durable replace leaves no temporary file", () => {
     inside(function* (dir) {
       yield* calls.durableReplace(dir, name("s"), bytes("one"), "t1");
       yield* calls.durableReplace(dir, name("s"), bytes("two"), "t2");

@@ -1,4 +1,7 @@
-/** A disk without room for all of a write takes a part of it: programs find a longer file after the failure. */
+/**
+ * Checks that a write to a nearly full disk is partial: it fails with `no_space`, but the file keeps the bytes that
+ * fitted.
+ */
 import { spawnSync } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -15,7 +18,7 @@ import { codeOf } from "./code-of.ts";
 const ROOM = 64 * 1024;
 const folder = mkdtempSync(join(tmpdir(), "ciruela-full-"));
 const options = ["-t", "tmpfs", "-o", `size=${ROOM}`, "ciruela-full", folder];
-/** Only root may, and not in every container. */
+/** Mounting the tmpfs requires root, and some containers forbid it even then. */
 const isMounted = spawnSync("mount", options).status === 0;
 afterAll(() => {
   if (isMounted) spawnSync("umount", ["-l", folder]);
@@ -43,12 +46,12 @@ function expectPart(fs: FileSystem, beforeFull: () => void): void {
   expect(equalBytes(found, Uint8Array.from([...half, ...more.subarray(0, ROOM / 2)]))).toBe(true);
 }
 
-test("the simulated disk", () => {
+test("the simulated disk keeps the part of a write that fits on a full disk", () => {
   const disk = createSimDisk("weak");
   disk.makeRoot(folder as RootName);
   expectPart(disk, () => disk.setFaultHook(({ call }) => (call === "write" ? "no_space" : null)));
 });
 
-test.runIf(isMounted)("a real file system", async () => {
+test.runIf(isMounted)("a real tmpfs keeps the part of a write that fits on a full disk", async () => {
   expectPart(await createFileSystem(), () => undefined);
 });

@@ -1,4 +1,7 @@
-/** Calls for many files of one directory say what the calls for each of them say, or nothing when one is not as it should be. */
+/**
+ * Contract tests for the calls that handle many files of one directory at once. A batch call must return the same
+ * results as the individual calls, and must fail as a whole if any file differs from what the caller expects.
+ */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -27,9 +30,9 @@ const folder = mkdtempSync(join(tmpdir(), "ciruela-many-"));
 afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
 const worlds = [
-  { world: "real descriptors", make: () => createFileSystem() },
+  { world: "real file system", make: () => createFileSystem() },
   {
-    world: "the simulator's disk",
+    world: "simulated disk",
     make: async () => {
       const disk = createSimDisk("weak");
       disk.makeRoot(folder as RootName);
@@ -47,14 +50,14 @@ function* ask(call: ManyCall): StorageProgram<FsValue> {
   return yield call;
 }
 
-describe.each(worlds)("$world: many files in one call", ({ make }) => {
+describe.each(worlds)("$world: batch calls", ({ make }) => {
   let fs: FileSystem;
   let next = 0;
   beforeAll(async () => {
     fs = await make();
   });
 
-  /** In a directory with some files, a directory and a link. */
+  /** Runs a storage routine in a new directory that contains three files, a subdirectory and a symlink. */
   function inside(use: (dir: Handle) => StorageProgram<void>): void {
     next += 1;
     const own = `case-${next}` as FileName;
@@ -77,7 +80,7 @@ describe.each(worlds)("$world: many files in one call", ({ make }) => {
     );
   }
 
-  test("names are told as each of them is", () => {
+  test("stat_names returns the same results as stat_name does for each file", () => {
     inside(function* (dir) {
       const all = yield* calls.list(dir);
       const each = [];
@@ -92,8 +95,8 @@ describe.each(worlds)("$world: many files in one call", ({ make }) => {
     });
   });
 
-  test("a stamp stays as long as a file does, and is another after each change", () => {
-    // So much ahead that no change is too young to have one.
+  test("a file's stat fingerprint changes with every modification, and only then", () => {
+    // Advance the clock so that no change is too recent to get a fingerprint.
     vi.useFakeTimers({ toFake: ["Date"], now: Date.now() + 60_000 });
     const b = "b" as FileName;
     const write = (file: Handle) => calls.write(file, 0, bytes("T"));
@@ -113,7 +116,7 @@ describe.each(worlds)("$world: many files in one call", ({ make }) => {
         () => calls.using(calls.openFile(dir, b), (file) => calls.setTimes(file, 5_000)),
       ];
       for (const change of changes) {
-        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 20); // a step of the clock of the disk
+        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 20); // wait for the file system's clock to tick
         yield* change();
         seen.push(yield* stamps());
         expect(yield* stamps()).toEqual(seen.at(-1));
@@ -125,7 +128,7 @@ describe.each(worlds)("$world: many files in one call", ({ make }) => {
     vi.useRealTimers();
   });
 
-  test("whole files are digested block after block; one that is not as it should be fails all", () => {
+  test("digest_names hashes files block by block, and fails the batch if any file is not as expected", () => {
     inside(function* (dir) {
       const asked = { call: "digest_names", dir, blockBytes: BLOCK_BYTES } as const;
       const right = {
@@ -147,7 +150,7 @@ describe.each(worlds)("$world: many files in one call", ({ make }) => {
     });
   });
 
-  test("blocks are read one after the other; one that is another fails all", () => {
+  test("read_names concatenates the blocks, and fails the batch if any block is wrong or missing", () => {
     inside(function* (dir) {
       const asked = { call: "read_names", dir } as const;
       const right = {
@@ -169,7 +172,7 @@ describe.each(worlds)("$world: many files in one call", ({ make }) => {
   });
 });
 
-test("does not cache the stamp of a file that has just changed on a real disk", async () => {
+test("marks the fingerprint of a just-modified file as uncacheable on a real disk", async () => {
   const fs = await createFileSystem();
   const root = folder as RootName;
   const found = runProgram(

@@ -1,4 +1,4 @@
-/** The simulated disk and Linux agree on what each call does at a mount point. */
+/** Checks that the simulated disk and Linux agree on the result of each call at a mount point. */
 import { expect, test } from "vitest";
 import type { StorageProgram } from "../../kernel/storage/call.ts";
 import * as c from "../../kernel/storage/calls.ts";
@@ -11,7 +11,7 @@ describeWithMounts((world) => {
   const code = (program: StorageProgram<unknown>): unknown => runProgram(world.fs, codeOf(program));
   const get = <T>(program: StorageProgram<T>): T => runProgram(world.fs, program);
 
-  test("each call at a mount point", () => {
+  test("refuses to cross, move or remove a mount point, and lists mounts after a parent is renamed", () => {
     plant(world, world.roots.images, {
       "t/dir/covered": "x",
       "t/ro": null,

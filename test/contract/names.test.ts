@@ -1,3 +1,4 @@
+/** Runs the checks for case-insensitive names and name length limits against the simulated disk. */
 import { test } from "vitest";
 import type { RootName } from "../../kernel/storage/call.ts";
 import { createSimDisk } from "../../sim/disk/disk.ts";
@@ -6,7 +7,7 @@ import { expectFolds, expectShort } from "./names.ts";
 const ROOT = "/images" as RootName;
 
 test.each(["weak", "ordered"] as const)(
-  "memory, %s directories: names that fold, and short ones",
+  "the simulated disk (%s crash model) folds case and limits the length of names",
   (model) => {
     const disk = createSimDisk(model);
     disk.makeRoot(ROOT);

@@ -1,4 +1,7 @@
-/** What a file system does that takes several names for one, or short ones alone: on a disk and in memory. */
+/**
+ * Shared checks for file systems that fold case or limit the length of names. They run against both real mounts and the
+ * simulated disk.
+ */
 import { expect } from "vitest";
 import {
   type FileName,
@@ -14,7 +17,7 @@ import { codeOf } from "./code-of.ts";
 
 const n = (text: string) => text as FileName;
 
-/** In a directory of the root that is empty before and gone after. */
+/** Runs a storage routine in a new directory below the root, and removes that directory afterwards. */
 function inside<T>(fs: FileSystem, root: RootName, use: (dir: Handle) => StorageProgram<T>): T {
   return runProgram(
     fs,
@@ -30,6 +33,7 @@ function inside<T>(fs: FileSystem, root: RootName, use: (dir: Handle) => Storage
   );
 }
 
+/** Checks that the file system treats names that differ only in case as the same name. */
 export function expectFolds(fs: FileSystem, root: RootName): void {
   const got = inside(fs, root, function* (dir) {
     yield* c.using(c.createFile(dir, n("README")), (file) => c.write(file, 0, Uint8Array.of(7)));
@@ -55,7 +59,7 @@ export function expectFolds(fs: FileSystem, root: RootName): void {
   });
 }
 
-/** @param bytesMax  the longest name that it takes */
+/** Checks that the file system accepts a name of `bytesMax` bytes and rejects a longer one. */
 export function expectShort(fs: FileSystem, root: RootName, bytesMax: number): void {
   const [fits, long] = [n("n".repeat(bytesMax)), n("n".repeat(bytesMax + 1))];
   const got = inside(fs, root, function* (dir) {

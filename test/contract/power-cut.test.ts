@@ -1,3 +1,4 @@
+/** Tests what the simulated disk preserves and loses in a power cut, under both of its crash models. */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { type FileName, FsFailure, type RootName, type StorageProgram } from "../../kernel/storage/call.ts";
@@ -9,7 +10,10 @@ const ROOT = "/db" as RootName;
 const NAME = "s" as FileName;
 const bytes = (text: string) => Uint8Array.from(Buffer.from(text));
 
-/** Numbers from a list, then zeros: fast-check shrinks towards "everything lost, in order". */
+/**
+ * Returns a random source that yields `choices` and then zeros, so that fast-check shrinks towards losing every change,
+ * in order.
+ */
 function belowOf(choices: readonly number[]): Below {
   let at = 0;
   return (bound) => (choices[at++] ?? 0) % bound;
@@ -17,7 +21,7 @@ function belowOf(choices: readonly number[]): Below {
 
 class PowerCut extends Error {}
 
-/** Runs a program and cuts the power before call number `cut`; false when the program ended first. */
+/** Runs a storage routine and cuts the power after `cut` calls. Returns false if the routine finished first. */
 function runUntil(disk: SimDisk, cut: number, program: StorageProgram<unknown>): boolean {
   const last = disk.callCount() + cut;
   disk.setFaultHook(() => {
@@ -52,8 +56,8 @@ function contentOf(disk: SimDisk): string | null {
 
 const choices = fc.array(fc.nat(1000), { maxLength: 40 });
 
-describe.each(["weak", "ordered"] as const)("a power cut, %s directories", (model) => {
-  test("a durable replace is old or new at every cut, and new once it returned", () => {
+describe.each(["weak", "ordered"] as const)("power cut in the %s crash model", (model) => {
+  test("a durable replace leaves the old or the new content, and always the new once it has returned", () => {
     const old = "old".repeat(3000);
     const young = "young".repeat(2500);
     const seen = new Set<string>();
@@ -72,7 +76,7 @@ describe.each(["weak", "ordered"] as const)("a power cut, %s directories", (mode
     expect([...seen].toSorted()).toEqual(["false you", "true old", "true you"]);
   });
 
-  test("without the sync of the file the new name can have other bytes", () => {
+  test("a file that was not synced can have the wrong content", () => {
     let torn = 0;
     fc.assert(
       fc.property(choices, (picks) => {
@@ -94,7 +98,7 @@ describe.each(["weak", "ordered"] as const)("a power cut, %s directories", (mode
     expect(torn).toBeGreaterThan(10);
   });
 
-  test("without the sync of the directory a new name can be gone; with it never", () => {
+  test("a new entry can be lost unless its directory was synced", () => {
     const lost = { without: 0, with: 0 };
     fc.assert(
       fc.property(choices, fc.constantFrom("without" as const, "with" as const), (picks, sync) => {
@@ -115,7 +119,7 @@ describe.each(["weak", "ordered"] as const)("a power cut, %s directories", (mode
     expect(lost.with).toBe(0);
   });
 
-  test("an exchange is whole or not there", () => {
+  test("an exchange of two names is atomic", () => {
     const seen = new Set<string>();
     fc.assert(
       fc.property(choices, (picks) => {
@@ -140,7 +144,7 @@ describe.each(["weak", "ordered"] as const)("a power cut, %s directories", (mode
     expect([...seen].toSorted()).toEqual(["AB", "BA"]);
   });
 
-  test("a sync that fails loses the pages, and a second one does not bring them back", () => {
+  test("a failed sync discards the dirty pages, and a second sync does not restore them", () => {
     const disk = newDisk(model);
     const code = runProgram(
       disk,

@@ -1,4 +1,7 @@
-/** A directory of images that is moved, and made anew, while a server runs: what its name says counts, not what it was. */
+/**
+ * Tests an image directory that is moved and recreated while the server runs. New requests must use the directory that
+ * is at the configured path now.
+ */
 import { mkdirSync, mkdtempSync, readdirSync, readlinkSync, renameSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -37,11 +40,11 @@ const held = () =>
     try {
       return readlinkSync(`/proc/self/fd/${fd}`) === join(folder, "moved");
     } catch {
-      return false; // the one that lists
+      return false; // the descriptor that `readdirSync` itself used
     }
   });
 
-test("what is stored after the move is where the name says", () => {
+test("writes to the new directory at the configured path after a move", () => {
   runProgram(fs, make(place(), "before"));
   moveAway();
   mkdirSync(images);
@@ -49,7 +52,7 @@ test("what is stored after the move is where the name says", () => {
   expect([at("moved"), at("images")]).toEqual([["before"], ["after"]]);
 });
 
-test("a program ends in the directory in which it began, and that is let go after it", () => {
+test("a running routine finishes in the moved directory, whose handle is closed once the disk is idle", () => {
   const program = driven(make(place(), "first", "second"));
   expect(resume(fs, program).kind).toBe("paused");
   moveAway();
@@ -62,14 +65,14 @@ test("a program ends in the directory in which it began, and that is let go afte
   expect(held()).toHaveLength(0);
 });
 
-test("where nothing has the name, nothing is stored", () => {
+test("fails without writing when the configured path no longer exists", () => {
   runProgram(fs, make(place(), "before"));
   moveAway();
   expect(runProgram(fs, codeOf(make(place(), "after")))).toBe("missing");
   expect(at("moved")).toEqual(["before"]);
 });
 
-test("a database and a source stay the directory that they were", () => {
+test("keeps using the original directory for a database or source root that is moved", () => {
   runProgram(fs, make(root(images), "before"));
   moveAway();
   mkdirSync(images);

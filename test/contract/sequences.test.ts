@@ -1,6 +1,8 @@
 /**
- * The simulated disk and the real one answer every sequence of calls alike: what the simulator finds, and does not find, then holds
- * for real disks. Other sequences than those of each run: CONTRACT_RUNS=20000.
+ * Differential test: the simulated disk and a real disk must return the same results for random sequences of calls.
+ * This is what makes the simulator's findings valid for real disks.
+ *
+ * The seed is fixed by default. Set CONTRACT_RUNS=20000 to try new sequences.
  */
 import { existsSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -46,28 +48,31 @@ function end(fs: FileSystem, root: RootName): void {
   );
 }
 
-test.each(folders)("both disks answer alike in %s", async (folder) => {
-  const root = folder as RootName;
-  const disk = createSimDisk("weak");
-  disk.makeRoot(root);
-  const systems = [disk, await createFileSystem()] as const;
-  const property = fc.property(fc.array(anyStep, { minLength: 1, maxLength: 60, size: "max" }), (steps) => {
-    const [simulated, real] = systems.map((fs) => new Side(fs, begin(fs, root))) as [Side, Side];
-    try {
-      for (const [at, step] of steps.entries()) {
-        const where = `step ${at}, ${step.call}: `;
-        expect(where + simulated.take(step)).toBe(where + real.take(step));
-        // Two changes within a step of a real clock have one time, so the real disk may show fewer.
-        const changed = simulated.changed();
-        const missed = real.changed().filter((handle) => !changed.includes(handle));
-        expect(`${where}times of open file ${String(missed)}`).toBe(`${where}times of open file `);
+test.each(folders)(
+  "the simulated disk matches the real file system for random call sequences in %s",
+  async (folder) => {
+    const root = folder as RootName;
+    const disk = createSimDisk("weak");
+    disk.makeRoot(root);
+    const systems = [disk, await createFileSystem()] as const;
+    const property = fc.property(fc.array(anyStep, { minLength: 1, maxLength: 60, size: "max" }), (steps) => {
+      const [simulated, real] = systems.map((fs) => new Side(fs, begin(fs, root))) as [Side, Side];
+      try {
+        for (const [at, step] of steps.entries()) {
+          const where = `step ${at}, ${step.call}: `;
+          expect(where + simulated.take(step)).toBe(where + real.take(step));
+          // Two changes within one tick of a real clock share a timestamp, so the real disk may show fewer changes.
+          const changed = simulated.changed();
+          const missed = real.changed().filter((handle) => !changed.includes(handle));
+          expect(`${where}times of open file ${String(missed)}`).toBe(`${where}times of open file `);
+        }
+        expect(simulated.all().join("\n")).toBe(real.all().join("\n"));
+      } finally {
+        simulated.end();
+        real.end();
+        for (const fs of systems) end(fs, root);
       }
-      expect(simulated.all().join("\n")).toBe(real.all().join("\n"));
-    } finally {
-      simulated.end();
-      real.end();
-      for (const fs of systems) end(fs, root);
-    }
-  });
-  fc.assert(property, RUNS === undefined ? { seed: 1, numRuns: 150 } : { numRuns: Number(RUNS) });
-});
+    });
+    fc.assert(property, RUNS === undefined ? { seed: 1, numRuns: 150 } : { numRuns: Number(RUNS) });
+  },
+);

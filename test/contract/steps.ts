@@ -1,6 +1,7 @@
 /**
- * Random sequences of file-system calls, for two file systems that have to answer alike. Handles and names come from small sets, so
- * that calls meet: names exist, directories are not empty, files are open while they are renamed.
+ * Generates random file-system calls and applies them to a file system, so that two implementations can be compared.
+ * Handles and names come from small sets so that calls interact: names already exist, directories are not empty, and
+ * open files get renamed.
  */
 import fc from "fast-check";
 import {
@@ -15,18 +16,18 @@ import {
 } from "../../kernel/storage/call.ts";
 import { type ByteString, toHex } from "../../kernel/text.ts";
 
-/** A call whose handles are places in the list of open ones, counted around its end. */
+/** A file-system call whose handles are given as indexes into the list of open handles, modulo its length. */
 export type Step = { readonly call: FsCall["call"]; readonly [member: string]: unknown };
 
-/** Members that are handles. */
+/** The fields of a call that hold handles. */
 const HANDLES = ["handle", "dir", "fromDir", "toDir"];
 const NAMES = ["a", "b", "c", "\xff\xc3", "n".repeat(255)].map((text) => text as FileName);
 const TARGETS = ["a", "../\xff", "t".repeat(4095), "t".repeat(4096), ""].map((text) => text as ByteString);
-/** Between them lie whole pages and whole blocks, or nothing. */
+/** The gaps between these offsets span either many whole pages and blocks, or none. */
 const OFFSETS = [0, 3, 100_000] as const;
-/** No clock of a test shows them. */
+/** Timestamps that cannot be confused with the current time. */
 const SECONDS = [1_000_000_000, 4_300_000_000] as const;
-/** The owner may do everything, as in all directories of a server. */
+/** Every mode gives the owner full access, as in all of a server's directories. */
 const MODES = [0o755, 0o700, 0o777] as const;
 
 const place = fc.nat({ max: 11 });
@@ -79,7 +80,7 @@ export const anyStep: fc.Arbitrary<Step> = fc.oneof(
   step("lock", { handle: place }),
   step("digest_blocks", { handle: place, offset, length: offset, blockBytes: fc.constant(32_768) }),
   step("sum_blocks", { handle: place, offset, length: offset, blockBytes: fc.constant(32_768) }),
-  // Zeros have such sums: holes, and what was cut off and became longer again.
+  // All-zero checksums match runs of zeros, which come from holes and from files that were truncated and then extended.
   step("find_block", {
     handle: place,
     offset,
@@ -91,12 +92,12 @@ export const anyStep: fc.Arbitrary<Step> = fc.oneof(
   step("stat_names", { dir: place, names }),
 );
 
-/** One of the two file systems, in an empty directory. */
+/** One of the two file systems under comparison. It starts in an empty directory. */
 export class Side {
   readonly #fs: FileSystem;
-  /** The directory, and all that steps have opened. */
+  /** The top directory, followed by every handle that a step has opened. */
   readonly #open: Handle[];
-  /** Modification and change times as they were last seen. */
+  /** The modification and change times that were last seen for each handle. */
   readonly #times = new Map<Handle, string>();
 
   constructor(fs: FileSystem, directory: Handle) {
@@ -104,7 +105,7 @@ export class Side {
     this.#open = [directory];
   }
 
-  /** What a step answers, in words that are the same on each file system. */
+  /** Performs a step, and describes its result in a form that is comparable across file systems. */
   take(taken: Step): string {
     const places = Object.entries(taken).map(([member, value]) => [
       member,
@@ -115,17 +116,17 @@ export class Side {
       const at = this.#open.indexOf(call.handle);
       if (at === 0) return "stays open";
       this.#open.splice(at, 1);
-      this.#times.delete(call.handle); // the next one that is opened may have its number
+      this.#times.delete(call.handle); // a later open may reuse the number
     }
     try {
-      return this.#wordsOf(call.call, this.#fs.perform(call));
+      return this.#describeResult(call.call, this.#fs.perform(call));
     } catch (failure) {
       if (!(failure instanceof FsFailure)) throw failure;
       return failure.code;
     }
   }
 
-  /** Places of handles whose files or directories have other times than before. */
+  /** Returns the indexes of the handles whose timestamps have changed since the last call. */
   changed(): readonly number[] {
     return this.#open.flatMap((handle, at) => {
       const { changed } = this.#stat(handle);
@@ -135,7 +136,7 @@ export class Side {
     });
   }
 
-  /** Everything below the directory, and what is open without a name; equal numbers are one file. */
+  /** Describes every entry below the top directory and every open handle. Equal numbers denote the same inode. */
   all(): readonly string[] {
     const files = new Map<string, number>();
     const numberOf = ({ identity }: FileStat): number => {
@@ -163,7 +164,7 @@ export class Side {
     return [...below(top, ""), ...open];
   }
 
-  /** Closes all that steps have opened. */
+  /** Closes every handle that a step has opened. */
   end(): void {
     for (const handle of this.#open.splice(1)) this.#fs.perform({ call: "close", handle });
   }
@@ -177,7 +178,7 @@ export class Side {
     return toHex(this.#fs.perform({ call: "digest", algorithm: "sha512/256", bytes: read }) as Uint8Array);
   }
 
-  #wordsOf(call: FsCall["call"], value: FsValue): string {
+  #describeResult(call: FsCall["call"], value: FsValue): string {
     if (typeof value === "number") {
       this.#open.push(value);
       return "handle";
@@ -194,7 +195,10 @@ export class Side {
   }
 }
 
-/** Sizes and links of directories are each file system's own, and so is where it keeps what is no file. */
+/**
+ * Describes a stat result. Omits fields that vary between file systems: the size and link count of a directory, and
+ * holes in anything but a file.
+ */
 function wordsOfStat({ kind, size, mode, links, own, modified, hasHoles }: FileStat): string {
   const time = (SECONDS as readonly number[]).includes(modified) ? modified : "now";
   const counts = kind === "directory" ? (links === 0 ? "removed" : "there") : `${size} bytes, ${links} names`;

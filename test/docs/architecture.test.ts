@@ -1,3 +1,4 @@
+/** Checks that the architecture guide lists every source directory and every runtime dependency. */
 import { readdirSync, readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { importsOf } from "../tidy.ts";
@@ -7,7 +8,7 @@ const PATH = "docs/dev/architecture.md";
 const text = readFileSync(PATH, "utf8");
 const page = pageOf(PATH, text);
 
-/** Folders and files that programs consist of. */
+/** The top-level directories that contain the production code. */
 const ROOMS = ["kernel", "adapters"];
 
 function packages(): readonly string[] {
@@ -19,7 +20,7 @@ function packages(): readonly string[] {
   return [...new Set(names.map((name) => /^(?:@[^/]+\/)?[^/]+/.exec(name)?.[0] ?? name))];
 }
 
-test("every package of the programs has its reason in the table of dependencies", () => {
+test("the architecture guide's dependency table lists every imported package", () => {
   const table = page.sections.get("dependencies") ?? "";
   const listed = Array.from(table.matchAll(/^\| ([^|]+) \|/gm), ([, names = ""]) =>
     names.split(/[ ,]+/),
@@ -28,8 +29,8 @@ test("every package of the programs has its reason in the table of dependencies"
   expect(packages().filter((name) => !listed.includes(name))).toEqual([]);
 });
 
-test("every folder of the programs stands in the map", () => {
-  const [, map = ""] = /^## Map$([\s\S]*?)^##/m.exec(text) ?? []; // with the picture
+test("the architecture guide's map lists every source directory", () => {
+  const [, map = ""] = /^## Map$([\s\S]*?)^##/m.exec(text) ?? []; // Includes the diagram.
 
   const folders = ROOMS.flatMap((room) =>
     readdirSync(room, { withFileTypes: true })

@@ -1,3 +1,4 @@
+/** Checks that the commands, options and npm scripts in the documentation exist, and tests the checker itself. */
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { expect, test } from "vitest";
@@ -12,7 +13,10 @@ const describeClient = await loadClient();
 
 const { scripts } = JSON.parse(readFileSync("package.json", "utf8")) as Pick<Known, "scripts">;
 
-/** All sources beside the program that a script runs last, since they have its `--help`. */
+/**
+ * Returns the text of all sources in the directory of an npm script's entry point, which includes its `--help` text.
+ * Returns null if the script does not run a TypeScript file.
+ */
 function sourcesOf(script: string): string | null {
   const file = /\btsx\b.* (\S+\.ts)(?: \w+)?$/.exec(scripts[script] ?? "")?.[1];
   if (file === undefined) return null;
@@ -33,23 +37,23 @@ const known: Known = {
 
 const wrongIn = (text: string) => wrongCommands([pageOf("docs/a.md", text)], known);
 
-test("every script, command and option that the documentation names exists", () => {
+test("every npm script, command and option in the documentation exists", () => {
   const pages = readPages();
   const commands = pages.flatMap(({ code }) => code.flatMap(({ text }) => commandsOf(text)));
   expect(commands.length).toBeGreaterThan(50);
   expect(wrongCommands(pages, known)).toEqual([]);
 });
 
-/** These pages speak of options of other programs, too. */
+/** Pages that also mention options of other tools, and are therefore skipped. */
 const OTHERS = /^docs\/(?:dev\/|performance|reference\/compatibility)/;
 
-test("every option in a sentence of the manual exists", () => {
+test("every option mentioned in the manual's prose exists", () => {
   const manual = readPages().filter(({ path }) => !OTHERS.test(path));
   expect(manual.length).toBeGreaterThan(5);
   expect(strayOptions(manual, known)).toEqual([]);
 });
 
-test("an option in a sentence that does not exist is found", () => {
+test("reports a nonexistent option that is mentioned in prose", () => {
   const text = "`--confirm all`, `sync --dry-run`, `rsync --fsync`, `--confirmed`, `status --dry-run`";
   expect(strayOptions([pageOf("docs/a.md", text)], known)).toEqual([
     "docs/a.md:1: --confirmed: no option --confirmed",
@@ -69,7 +73,7 @@ test.each([
   ["npm run sim -- hunt --minute 10", "no option --minute"],
   ["npm run test:system -- test/missing", "no file test/missing"],
   ["npx tsx test/bench/missing.ts 65", "no file test/bench/missing.ts"],
-])("a mistake is found in a span and in a block: %s", (command, what) => {
+])("reports an invalid command in both inline code and a fenced block: %s", (command, what) => {
   const [text, asSpan, asBlock] = [
     command.replace(/^npx /, ""),
     `\`${command}\``,
@@ -84,7 +88,7 @@ test.each([
   "sudo -u ciruela ciruela-server --wrong",
   "cd /srv && CIRUELA_LOG=debug ciruela-server --wrong",
   "tar c x | ciruela-server -c /etc/ciruela \\\n  --wrong",
-])("a mistake is found behind other programs: %s", (command) => {
+])("finds an invalid command after a wrapper, pipe or other shell command: %s", (command) => {
   expect(wrongIn(`\`\`\`\n${command}\n\`\`\``)).toEqual([expect.stringMatching(/: no option --wrong$/)]);
 });
 
@@ -97,10 +101,10 @@ test.each([
   "ciruela sync --replace=./build:/site/x -m host  # --wrong",
   "echo 'ciruela --wrong'",
   "npm ci && npm start",
-])("the command is sound: %s", (command) => {
+])("accepts a valid or unrelated command: %s", (command) => {
   expect(wrongIn(`\`\`\`\n${command}\n\`\`\``)).toEqual([]);
 });
 
-test("a block of another language is no command line", () => {
+test("does not check code blocks in languages other than shell", () => {
   expect(wrongIn("```yaml\nciruela --wrong\n```")).toEqual([]);
 });

@@ -1,22 +1,26 @@
-/** Command lines of the documentation whose script, command, option or file does not exist. */
+/** Finds command lines in the documentation that refer to a nonexistent npm script, command, option or file. */
 import type { OptionRow, Table } from "../../adapters/cli/words/option-table.ts";
 import type { Code, Page } from "./markdown.ts";
 
+/** The commands, options, scripts and files that the documentation may refer to. */
 export type Known = {
   readonly client: Table;
   readonly server: Table;
-  /** Of `package.json`. */
+  /** The npm scripts from `package.json`. */
   readonly scripts: Readonly<Record<string, string>>;
-  /** The sources of a script, which name all its options; null where it runs another program, such as vitest. */
+  /**
+   * Returns the source text of an npm script, in which all its options appear. Returns null if the script runs another
+   * tool, such as vitest.
+   */
   readonly sourcesOf: (script: string) => string | null;
   readonly exists: (path: string) => boolean;
 };
 
 type Command = { readonly line: number; readonly words: readonly string[] };
 
-/** Blocks of these languages, and of none, are read as command lines. */
+/** Fenced blocks in these languages, or with no language, are parsed as shell commands. */
 const SHELLS = new Set(["", "sh", "shell", "bash", "console"]);
-/** What runs another program: the name of that program follows, behind options of the first. */
+/** Commands that run another program, whose name follows the wrapper's own options. */
 const WRAPPERS = new Set([
   "sudo",
   "env",
@@ -30,14 +34,15 @@ const WRAPPERS = new Set([
   "npx",
 ]);
 const PROGRAMS = new Set(["ciruela", "ciruela-server", "npm", "tsx"]);
-/** Between two command lines, outside of quotes. */
+/** Matches a shell operator that separates two commands. */
 const SEPARATOR = /^(?:&&|\|\||[;|&()]|\$\()/;
 
-/** Whether a span or a block is read as command lines. */
+/** Returns true if inline code or a fenced block should be parsed as shell commands. */
 export function isShell({ language }: Code): boolean {
   return language === null || SHELLS.has(language);
 }
 
+/** Returns one `page:line: command: error` message for each invalid command line in `pages`. */
 export function wrongCommands(pages: readonly Page[], known: Known): readonly string[] {
   return pages.flatMap((page) =>
     page.code.filter(isShell).flatMap(({ line, text }) =>
@@ -51,7 +56,10 @@ export function wrongCommands(pages: readonly Page[], known: Known): readonly st
   );
 }
 
-/** Options of sentences, such as `--confirm all` or `sync --dry-run`, that neither program has. */
+/**
+ * Finds options in inline code, such as `--confirm all` or `sync --dry-run`, that neither the client nor the server
+ * has.
+ */
 export function strayOptions(pages: readonly Page[], { client, server }: Known): readonly string[] {
   const commands = new Map(client.commands.map((command) => [command.name, command]));
   const anywhere: Table = {
@@ -89,7 +97,7 @@ function wrongIn(words: readonly string[], known: Known): string | null {
 
 function wrongForClient(words: readonly string[], client: Table): string | null {
   const [first = ""] = words;
-  // `ciruela COMMAND`, `ciruela 0.6.12`, and options of the program itself
+  // Skip placeholders such as `ciruela COMMAND` and version numbers such as `ciruela 0.6.12`.
   if (first === "" || /^[A-Z0-9{[<.…]/.test(first)) return null;
   if (first.startsWith("-")) return wrongOption(words.slice(0, 1), client);
   if (first === "help") return wrongForClient(words.slice(1, 2), client);
@@ -97,7 +105,7 @@ function wrongForClient(words: readonly string[], client: Table): string | null 
   return command === undefined ? `no command ${first}` : wrongOption(words.slice(1), command);
 }
 
-/** Without a command the server runs. */
+/** Checks the server's arguments. The subcommand is optional, because the server runs as a daemon without one. */
 function wrongForServer(words: readonly string[], server: Table): string | null {
   const at = words.findIndex((word) => server.commands.some(({ name }) => name === word));
   const command = server.commands.find(({ name }) => name === words[at]);
@@ -137,7 +145,7 @@ function wrongScript(words: readonly string[], { scripts, sourcesOf, exists }: K
   return wrong === undefined ? null : `no option ${wrong}`;
 }
 
-/** Every program that a text of the shell runs, with its words, from the lines of this project's programs alone. */
+/** Splits shell text into commands, and returns the words of each command that runs one of `PROGRAMS`. */
 export function commandsOf(text: string): readonly Command[] {
   const found: Command[] = [];
   let words: string[] = [];
@@ -183,7 +191,9 @@ export function commandsOf(text: string): readonly Command[] {
   return found;
 }
 
-/** The command from the name of one of the project's programs on; null for any other program. */
+/**
+ * Strips prompts, variable assignments and wrappers from a command. Returns null if it does not run one of `PROGRAMS`.
+ */
 function programOf(words: readonly string[]): readonly string[] | null {
   const rest = words.slice(words.findIndex((word) => !/^(?:\$|%|do|then|!|[A-Za-z_]\w*=.*)$/.test(word)));
   const [first = ""] = rest;

@@ -1,6 +1,7 @@
 /**
- * Each measured figure appears once, with its command, in `docs/performance.md` or `docs/dev/benchmarks.md`. Another page may quote
- * it, exactly or rounded, in a paragraph that links to its source. A section called Figures quotes the performance page.
+ * Checks benchmark figures in the documentation. Each figure appears once, with its command, in `docs/performance.md`
+ * or `docs/dev/benchmarks.md`. Another page may quote it, exactly or rounded, in a paragraph that links to its source.
+ * A section titled "Figures" implicitly quotes the performance page.
  */
 import { basename } from "node:path";
 import type { Page } from "./markdown.ts";
@@ -8,10 +9,10 @@ import type { Page } from "./markdown.ts";
 export const MEASURED = "docs/performance.md";
 export const BENCHMARKS = "docs/dev/benchmarks.md";
 const SOURCES: readonly string[] = [MEASURED, BENCHMARKS];
-/** What only a measurement tells. */
+/** Matches figures that can only come from a benchmark: throughput, microseconds and CPU usage. */
 const RATE = /\d ?(?:[kMG]i?B\/s|µs)(?![\w/])|\d ?% of a core|times the (?:processor|CPU) time/;
 
-/** Quoted figures that their source does not contain. */
+/** Finds quoted figures that do not appear on the page that they cite. */
 export function unmeasured(pages: readonly Page[]): readonly string[] {
   return SOURCES.flatMap((path) => {
     const known = pages.flatMap((page) => (page.path === path ? numbersOf(textOf(page)).map(Number) : []));
@@ -25,7 +26,7 @@ export function unmeasured(pages: readonly Page[]): readonly string[] {
   });
 }
 
-/** Measured rates of pages that neither quote nor measure them. */
+/** Finds performance figures in user documentation that do not link to a benchmark page. */
 export function strayRates(pages: readonly Page[]): readonly string[] {
   return pages.flatMap((page) => {
     if (page.path === MEASURED || page.path.startsWith("docs/dev/")) return [];
@@ -36,7 +37,7 @@ export function strayRates(pages: readonly Page[]): readonly string[] {
   });
 }
 
-/** Commands and table rows of the pages of measurements that occur a second time, there or elsewhere. */
+/** Finds benchmark commands and result rows that appear more than once. */
 export function repeated(pages: readonly Page[]): readonly string[] {
   const sources = pages.filter(({ path }) => SOURCES.includes(path));
   const commands = sources
@@ -60,12 +61,12 @@ function quotesIn(page: Page, source: string): readonly string[] {
   return section === undefined ? linked : [section, ...linked.filter((text) => !section.includes(text))];
 }
 
-/** Paragraphs, list items and rows of tables. */
+/** Splits prose into paragraphs, list items and table rows. */
 function paragraphsOf(prose: string): readonly string[] {
   return prose.split(/\n\s*\n|\n(?=\s*(?:[-*|]|\d+\.) )/).filter((text) => text.trim() !== "");
 }
 
-/** Rows with two figures or more; an empty first cell stands for the one above it. */
+/** Returns the table rows that contain at least two figures. An empty first cell inherits the value above it. */
 function rowsOf(prose: string): readonly string[] {
   let first = "";
   return prose.split("\n").flatMap((line) => {
@@ -83,7 +84,7 @@ function textOf({ prose, code }: Page): string {
   return [prose, ...code.map(({ text }) => text)].join("\n");
 }
 
-/** Without separators of thousands; numbers within names and versions are none. */
+/** Extracts numbers without their thousands separators, ignoring digits in identifiers and version strings. */
 function numbersOf(text: string): readonly string[] {
   const words = text.replaceAll(/\]\([^)]*\)|`[^`]*`/g, " ");
   return Array.from(words.matchAll(/(?<![\w.])\d[\d,]*(?:\.\d+)?(?![\w]|\.\d)/g), ([number]) =>

@@ -1,3 +1,4 @@
+/** Checks the links and file paths in the documentation, and tests the checker itself. */
 import { existsSync } from "node:fs";
 import { expect, test } from "vitest";
 import { brokenLinks, missingFiles } from "./links.ts";
@@ -6,12 +7,12 @@ import { readPages } from "./tree.ts";
 
 const pages = readPages();
 
-test("every relative link of the documentation leads to a file and a heading that exist", () => {
+test("every relative link in the documentation points to an existing file and heading", () => {
   expect(pages.flatMap(({ links }) => links).length).toBeGreaterThan(3);
   expect(brokenLinks(pages, existsSync)).toEqual([]);
 });
 
-test("every file of the repository that the documentation names exists", () => {
+test("every repository path mentioned in the documentation exists", () => {
   expect(missingFiles(pages, existsSync)).toEqual([]);
 });
 
@@ -34,7 +35,7 @@ test.each([
   "`[code](missing.md)`",
   "```\n[code](missing.md)\n```",
   "[b][1]\n\n[1]: dev/b.md#same",
-])("the link is sound: %s", (text) => {
+])("accepts a valid or ignored link: %s", (text) => {
   expect(linked(text)).toEqual([]);
 });
 
@@ -49,17 +50,17 @@ test.each([
   ["[b](dev/b.md#same-2)", "no such heading"],
   ["[b](dev/b.md#no-heading)", "no such heading"],
   ["[b](dev/b.md#Same)", "no such heading"],
-])("the link is broken: %s", (text, why) => {
+])("reports a broken link: %s", (text, why) => {
   expect(linked(text)).toEqual([expect.stringMatching(new RegExp(`^docs/a\\.md:\\d+: .*: ${why}$`))]);
 });
 
-test("a named file that does not exist is found, a pattern of names is none", () => {
+test("reports a nonexistent path, but ignores placeholders and globs", () => {
   const named = (text: string) => missingFiles([pageOf("docs/a.md", text)], (path) => files.has(path));
   expect(named("`test/x.ts` `docs/NAME.md` `test/*.ts` `/docs/y` `npm run test/y.ts`")).toEqual([]);
   expect(named("see\n`test/y.ts`")).toEqual(["docs/a.md:2: test/y.ts: no such file"]);
 });
 
-/** As GitHub makes anchors from headings. */
+/** The expected anchors follow GitHub's rules for headings. */
 test.each([
   ["Sizes, and why", "sizes-and-why"],
   ["`ciruela sync --json`", "ciruela-sync---json"],
@@ -68,6 +69,6 @@ test.each([
   ["Files_of_a_name", "files_of_a_name"],
   ["A [link](x.md) in it", "a-link-in-it"],
   ["0.6.12 → 1.0: Größe", "0612--10-größe"],
-])("the heading %s has the anchor %s", (heading, slug) => {
+])("converts the heading %s to the anchor %s", (heading, slug) => {
   expect(slugOf(heading)).toBe(slug);
 });

@@ -1,12 +1,15 @@
-/** Relative links and anchors that lead nowhere, and files that a page names and the repository lacks. */
+/** Finds broken relative links, broken anchors and nonexistent repository paths in the documentation. */
 import { posix } from "node:path";
 import type { Page } from "./markdown.ts";
 
 const FOLDERS = /^(?:kernel|adapters|sim|test|bench|docs|packaging)\/[\w./-]+$/;
-/** In a path these are places for a name: `docs/NAME.md`. */
+/** Matches an upper-case placeholder in a path, as in `docs/NAME.md`. */
 const PLACEHOLDER = /(?:^|[/.])[A-Z_]{4,}(?:$|[/.])/;
 
-/** @param exists  whether the repository has a file or folder */
+/**
+ * Returns one message for each relative link whose target file or heading does not exist.
+ * @param exists Returns true if the repository has a file or directory at the path.
+ */
 export function brokenLinks(pages: readonly Page[], exists: (path: string) => boolean): readonly string[] {
   const byPath = new Map(pages.map((page) => [page.path, page]));
   return pages.flatMap((page) =>
@@ -23,7 +26,7 @@ export function brokenLinks(pages: readonly Page[], exists: (path: string) => bo
   );
 }
 
-/** Code spans that are paths of the repository. */
+/** Finds inline code that looks like a repository path but does not exist. */
 export function missingFiles(pages: readonly Page[], exists: (path: string) => boolean): readonly string[] {
   return pages.flatMap(({ path, code }) =>
     code.flatMap(({ line, text, language }) => {

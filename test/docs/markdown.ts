@@ -1,9 +1,9 @@
-/** What the tests of the documentation read in a page of Markdown: its anchors, links, and code. */
+/** A minimal Markdown parser for the documentation tests. It extracts a page's anchors, sections, links and code. */
 
 export type Code = {
   readonly line: number;
   readonly text: string;
-  /** A fenced block has a language, or ""; a code span has none. */
+  /** The language of a fenced block ("" if unspecified), or null for inline code. */
   readonly language: string | null;
 };
 
@@ -11,13 +11,13 @@ export type Link = { readonly line: number; readonly to: string; readonly text: 
 
 export type Page = {
   readonly path: string;
-  /** As GitHub makes them from headings. */
+  /** The heading anchors, generated as on GitHub, and explicit HTML anchors. */
   readonly anchors: ReadonlySet<string>;
-  /** By anchor, the text from a heading to the next one of the same or a higher level. */
+  /** Maps each anchor to the text from its heading up to the next heading of the same or a higher level. */
   readonly sections: ReadonlyMap<string, string>;
   readonly links: readonly Link[];
   readonly code: readonly Code[];
-  /** Without fenced blocks. */
+  /** The page text with fenced code blocks blanked out. */
   readonly prose: string;
 };
 
@@ -32,7 +32,7 @@ const HTML_ANCHOR = /<a\s[^>]*?\b(?:id|name)="([^"]*)"/g;
 export function pageOf(path: string, text: string): Page {
   const { prose, blocks } = withoutBlocks(text);
   const spans: Code[] = [];
-  // Code keeps its length, so that lines stay; what is in it is no link.
+  // Mask inline code so that it is not parsed as links. The mask has the same length, which preserves line numbers.
   const plain = prose.replace(SPAN, (whole, _ticks: string, inner: string, at: number) => {
     spans.push({ line: lineAt(prose, at), text: inner.trim(), language: null });
     return whole.replaceAll(/[^\n]/g, "x");
@@ -59,7 +59,7 @@ export function pageOf(path: string, text: string): Page {
   return { path, anchors, sections, links, code: [...blocks, ...spans], prose };
 }
 
-/** The anchor of a heading, before a number is added to one that occurs again. */
+/** Converts a heading to its anchor, without the numeric suffix that duplicate headings get. */
 export function slugOf(heading: string): string {
   return heading
     .replaceAll(/!?\[((?:[^[\]]|\[[^\]]*\])*)\]\([^)]*\)/g, "$1")
@@ -86,7 +86,7 @@ function sectionsOf(prose: string): ReadonlyMap<string, string> {
   return found;
 }
 
-/** Fenced blocks, and the page with empty lines in their place. */
+/** Extracts the fenced code blocks, and replaces them with empty lines in the remaining text. */
 function withoutBlocks(text: string): { readonly prose: string; readonly blocks: readonly Code[] } {
   const prose: string[] = [];
   const blocks: Code[] = [];

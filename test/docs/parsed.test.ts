@@ -1,4 +1,4 @@
-/** Each command line of the manual, read by the parser of its program. */
+/** Runs every command line in the manual through the real argument parser of the client or the server. */
 import { expect, test } from "vitest";
 import { loadClient, parseCommandLine } from "../../adapters/cli/words/command-line.ts";
 import { parseServerOptions } from "../../adapters/config/server-options.ts";
@@ -6,9 +6,9 @@ import { commandsOf, isShell } from "./commands.ts";
 import { type Page, pageOf } from "./markdown.ts";
 import { readPages } from "./tree.ts";
 
-await loadClient(); // outside of the time of a test
+await loadClient(); // Load the client here, so that it does not count against a test's timeout.
 
-/** What a reader puts in. */
+/** Sample values for the placeholders that a reader would replace. */
 const PLACEHOLDERS: Readonly<Record<string, string>> = {
   COMMAND: "sync",
   HOST: "node1",
@@ -19,11 +19,14 @@ const PLACEHOLDERS: Readonly<Record<string, string>> = {
 };
 const REDIRECTION = /^\d?[<>]/;
 const HOST = /^(?:HOST|(?:node|web|mirror)\d.*|127\.0\.0\.1)$/;
-/** A sentence may name a command without all that it needs, as in `ciruela mount commit`; with a host it is one to type. */
+/**
+ * Errors that are tolerated in inline code, which may show a partial command such as `ciruela mount commit`. A command
+ * that includes a host must be complete.
+ */
 const INCOMPLETE =
   /required option|missing required|argument missing|^no server|^nothing to |^give the path to mount|^no directory/;
 
-/** Why its program refuses a command line; null where it takes it. */
+/** Returns the parser's error message for a command line, or null if the command line is valid. */
 async function refusalOf([program, ...written]: readonly string[]): Promise<string | null> {
   const end = written.findIndex((word) => REDIRECTION.test(word));
   const words = (end < 0 ? written : written.slice(0, end)).map((word) => PLACEHOLDERS[word] ?? word);
@@ -59,7 +62,7 @@ async function refusedIn(pages: readonly Page[]): Promise<readonly string[]> {
   return refused;
 }
 
-test("both programs take each of their lines in the manual", async () => {
+test("the client and the server accept every command line in the manual", async () => {
   const pages = readPages();
   expect(linesOf(pages).filter(({ isWhole }) => isWhole).length).toBeGreaterThan(40);
   expect(await refusedIn(pages)).toEqual([]);
@@ -71,12 +74,12 @@ test.each([
   "ciruela ls node1",
   "ciruela sync --replace ./build:/site/current --deadline soon node1",
   "ciruela-server --keep-replaced 1ms",
-])("a line with known options that its program refuses is found: %s", async (line) => {
+])("reports a command line that uses known options but fails to parse: %s", async (line) => {
   for (const text of [`\`${line}\``, `\`\`\`\n${line}\n\`\`\``])
     expect(await refusedIn([pageOf("a.md", text)])).toHaveLength(1);
 });
 
-test("a sentence may name a part of a command, and a block may not", async () => {
+test("allows an incomplete command in inline code, but not in a fenced block", async () => {
   expect(await refusedIn([pageOf("a.md", "`ciruela rollback`")])).toEqual([]);
   expect(await refusedIn([pageOf("a.md", "```\nciruela rollback\n```")])).toHaveLength(1);
 });

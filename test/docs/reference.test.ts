@@ -1,6 +1,7 @@
 /**
- * Compares the tables of `docs/reference/` that are maintained in the pages with the source code: JSON objects, the server's exit
- * statuses, environment variables, `server.yaml` and the list of what is new since 0.6.12. `npm run manual` generates the other tables.
+ * Compares the manually maintained tables in `docs/reference/` with the source code: JSON objects, the server's exit
+ * statuses, environment variables, `server.yaml` and the additions since 0.6.12. `npm run manual` generates the other
+ * tables.
  */
 import { readdirSync, readFileSync } from "node:fs";
 import { expect, test } from "vitest";
@@ -49,7 +50,7 @@ test("documents every object of --json, with the fields and types that the clien
   expect(described).toHaveLength(printed.length);
 });
 
-/** What is wrong with the members of an object, by a table. */
+/** Compares an object's fields with a field table, recursively, and returns the unexpected and missing ones. */
 function mistakesIn(value: object, table: Table, name: string): readonly string[] {
   const names = Object.keys(value);
   const inner = Object.entries(value).flatMap(([member, each]: [string, unknown]) => {
@@ -66,20 +67,23 @@ function mistakesIn(value: object, table: Table, name: string): readonly string[
   ].map((each) => (each.includes(": ") ? each : `${name}: ${each}`));
 }
 
-test.each(Object.entries<Table>(OBJECTS))("the example of %s has its members", (name, table) => {
-  const section = objectSections.find((text) => text.startsWith(`${headingOf(name)}\n`)) ?? "";
-  const [, line = ""] = /```json\n(.*)\n```/.exec(section) ?? [];
-  const { type, ...members } = JSON.parse(line) as { readonly type: string };
-  expect(type).toBe(name.split(" ")[0]);
-  expect(mistakesIn(members, table, name)).toEqual([]);
-});
+test.each(Object.entries<Table>(OBJECTS))(
+  "the documented JSON example of %s has exactly the declared fields",
+  (name, table) => {
+    const section = objectSections.find((text) => text.startsWith(`${headingOf(name)}\n`)) ?? "";
+    const [, line = ""] = /```json\n(.*)\n```/.exec(section) ?? [];
+    const { type, ...members } = JSON.parse(line) as { readonly type: string };
+    expect(type).toBe(name.split(" ")[0]);
+    expect(mistakesIn(members, table, name)).toEqual([]);
+  },
+);
 
-test("the exit statuses of the server are those of its code", () => {
+test("documents the exit statuses that the server uses", () => {
   const server = tableBelow(CLI, "Server exit statuses").map(([status]) => Number(status));
   expect(server).toEqual(Object.values(SERVER_EXIT));
 });
 
-test("every variable CIRUELA_... of the sources stands in the table, and no other", () => {
+test("documents every CIRUELA_* environment variable in the source code, and no others", () => {
   const pattern = /\bCIRUELA_[A-Z_]+\b/g;
   const files = readdirSync("adapters", { recursive: true, encoding: "utf8" });
   const sources = files

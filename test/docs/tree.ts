@@ -1,4 +1,4 @@
-/** The pages of the documentation, as they are in the repository. */
+/** Reads and parses all documentation pages in the repository. */
 import { readdirSync, readFileSync } from "node:fs";
 import { type Page, pageOf } from "./markdown.ts";
 

@@ -1,4 +1,7 @@
-/** A new version comes over a slow way, and its client is killed half way: the version before is of use all the time. */
+/**
+ * Checks that the current version stays readable and editable while the upload of a newer version is stalled or has
+ * been killed.
+ */
 import type { ChildProcess } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
@@ -17,22 +20,22 @@ afterAll(() => rig.close());
 
 const DIRECTORY = ["-d", "/site/current"];
 
-/** An upload of another version, which is on its way by then. */
+/** Starts uploading a large new version, and returns the client process once server 2 is downloading it. */
 async function begin(name: string): Promise<ChildProcess> {
   const source = plant(rig.path(name), { small: "" });
   writeFileSync(`${source}/large`, randomBytes(60_000_000));
   const job = rig.spawnClient(rig.signed("sync", "--replace", `${source}:/site/current`, rig.addressOf(1)));
   const isArriving = async (): Promise<boolean> =>
     Object.keys((await rig.page(2, "/downloading/")) as object).length > 0;
-  await until("the new version is on its way", isArriving);
+  await until("the new version is downloading", isArriving);
   return job;
 }
 
-test("the version that is there is read and listed while another one arrives, and a change waits for that", async () => {
+test("reads and lists the current version during an upload, and put-file waits for that upload to finish", async () => {
   const first = plant(rig.path("first"), { "flags.json": "{}" });
   expect((await rig.sync("--replace", `${first}:/site/current`, rig.addressOf(1))).status).toBe(0);
   const job = await begin("second");
-  job.kill("SIGSTOP"); // a line that gives nothing for a while
+  job.kill("SIGSTOP"); // Simulates a stalled connection.
   for (const server of [1, 2]) {
     const host = rig.addressOf(server);
     const read = await rig.client(["cat", ...DIRECTORY, "-f", "/flags.json", host]);
@@ -50,7 +53,7 @@ test("the version that is there is read and listed while another one arrives, an
   expect(readdirSync(`${rig.rootOf(1)}/current`).toSorted()).toEqual(["large", "more.json", "small"]);
 });
 
-test("a change is made on top of the version that is there when the newer one has lost its source", async () => {
+test("applies a patch to the current version when the uploader of a newer version has been killed", async () => {
   const first = plant(rig.path("third"), { "flags.json": "{}" });
   expect((await rig.sync("--replace", `${first}:/site/current`, rig.addressOf(1))).status).toBe(0);
   const job = await begin("fourth");

@@ -1,4 +1,4 @@
-/** What real servers have, and what hostile ones pretend to have, against what it should be. */
+/** Runs `ciruela audit` against real servers, and against fake servers that return tampered indexes. */
 import { chmodSync, existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { createServer, type Server } from "node:http";
 import { WebSocketServer } from "ws";
@@ -14,7 +14,7 @@ import { Rig, type Row, rowsOf } from "../rig/rig.ts";
 
 let rig: Rig;
 let source: string;
-/** The index that the cluster has. */
+/** Text of the index of the deployed image. The first test sets it. */
 let index: string;
 const hostile: Server[] = [];
 
@@ -45,7 +45,9 @@ const states = (rows: readonly Row[]) =>
 const differences = (rows: readonly Row[]) =>
   rows.filter(({ type }) => type === "difference").map(({ kind, path }) => `${String(kind)} ${String(path)}`);
 
-/** A server that answers as it is told, at an address of its own; its pages are none. */
+/**
+ * Starts a fake server that returns `text` as its index and lists the image ID `listed`. Its status pages return 404.
+ */
 async function pretend(number: number, text: Uint8Array, listed: string): Promise<string> {
   const http = createServer((_, response) => response.writeHead(404).end());
   hostile.push(http);
@@ -68,7 +70,7 @@ async function pretend(number: number, text: Uint8Array, listed: string): Promis
   return address;
 }
 
-test("a cluster that is as it should be: by itself, by its id, by a directory, by what is remembered", async () => {
+test("passes on a healthy cluster, with no reference and with --expect, --local, --remember or --index", async () => {
   const remembered = rig.path("remembered.ds1");
   const alone = await audit("--remember", remembered, "--list", rig.addressOf(1));
   expect(alone.status).toBe(0);
@@ -87,7 +89,7 @@ test("a cluster that is as it should be: by itself, by its id, by a directory, b
   }
 });
 
-test("a server that stands still is silent, and not all is as expected", async () => {
+test("reports a suspended server as silent and exits with status 75", async () => {
   process.kill(rig.pidOf(2), "SIGSTOP");
   try {
     const { status, rows } = await audit("-t", "4s", rig.addressOf(1));
@@ -99,7 +101,7 @@ test("a server that stands still is silent, and not all is as expected", async (
   }
 });
 
-test("a directory that differs is said entry by entry, and nothing is remembered", async () => {
+test("lists each entry that differs from the local directory, and does not write the --remember file", async () => {
   const other = rig.path("other");
   mkdirSync(`${other}/sub`, { recursive: true });
   writeFileSync(`${other}/sub/run`, "#!/bin/sh\n", { mode: 0o644 });
@@ -113,7 +115,7 @@ test("a directory that differs is said entry by entry, and nothing is remembered
   expect((await audit("--expect", "0".repeat(64), rig.addressOf(1))).status).toBe(2);
 });
 
-test("of a hostile server a wrong id, a missing file, a changed mode and a flipped byte are told apart", async () => {
+test("distinguishes a wrong image ID, a missing file, a changed mode and a corrupted hash on a malicious server", async () => {
   const parsed = parseIndex(utf8Encode(index), { image: null }, digestBytes);
   if (!parsed.ok) throw new Error(parsed.code);
   const image = parsed.value.image;
@@ -148,7 +150,7 @@ test("of a hostile server a wrong id, a missing file, a changed mode and a flipp
   expect(new Set(found).size).toBe(cases.length);
 });
 
-test("what cannot be asked or read has its own status", async () => {
+test("exits with a distinct status for an unreachable server, a missing local directory and an invalid image ID", async () => {
   expect((await audit("127.0.29.99")).status).toBe(69);
   expect((await audit("--local", rig.path("nowhere"), rig.addressOf(1))).status).toBe(66);
   expect((await audit("--expect", "abc", rig.addressOf(1))).status).toBe(64);
@@ -158,7 +160,7 @@ test("what cannot be asked or read has its own status", async () => {
 test.each([
   ["/site/curent", "no server has a version at this path"],
   ["/stie/current", "no server is configured for this path"],
-])("of the mistyped path %s it is said: %s", async (path, words) => {
+])('explains the mistyped path %s with "%s"', async (path, words) => {
   const { status, stderr } = await rig.client(["audit", "-d", path, rig.addressOf(1)]);
   expect([status, stderr]).toEqual([2, expect.stringContaining(`${path}: ${words}: check the path`)]);
 });

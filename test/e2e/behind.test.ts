@@ -1,4 +1,4 @@
-/** Commands that are given the one server whose check has refused the last version. */
+/** Runs commands through a server that is out of date because its check hook rejected the latest version. */
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
@@ -14,7 +14,7 @@ beforeAll(async () => {
   await build();
   rig = await Rig.create("127.0.199");
   const check = rig.script(
-    `case "$CIRUELA_DIR" in */server-3/*) [ -e "${rig.path("mended")}" ] || ! grep -q two page || ! cat other >> "${rig.path("refused")}";; esac`,
+    `case "$CIRUELA_DIR" in */server-3/*) [ -e "${rig.path("fixed")}" ] || ! grep -q two page || ! cat other >> "${rig.path("refused")}";; esac`,
   );
   for (const server of SERVERS) {
     rig.configure(server, SERVERS);
@@ -36,23 +36,24 @@ const shown = (file: string): readonly string[] =>
 const tell = (...words: readonly string[]): Promise<Ended> =>
   rig.client([...rig.signed(words[0] ?? "", "-d", DEST), ...words.slice(1), rig.addressOf(3)]);
 
-test("a change of one file is a change of the newest version", async () => {
+test("put-file modifies the newest version in the cluster even when the entry server has an older one", async () => {
   writeFileSync(rig.path("local"), "y");
   const ended = await tell("put-file", "-s", rig.path("local"), "-f", "/other");
-  // The server that is behind refuses the client. It gets the version from the others, and its check may run after the command has ended.
+  // The outdated server rejects the client's upload. It fetches the version from its peers instead, so its check hook
+  // may run after the command has exited.
   const reason = expect.stringMatching(/check_refused|replace_doesnt_match_index/);
   expect(ended, ended.stderr).toMatchObject({ status: 3, stderr: reason });
   expect([shown("page"), shown("other")]).toEqual([
     ["two", "two", "one", "two"],
     ["y", "y", "x", "y"],
   ]);
-  await until("its check has refused the change", () =>
+  await until("the check hook of server 3 has rejected the change", () =>
     readFileSync(rig.path("refused"), "utf8").includes("y"),
   );
 }, 60_000);
 
-test("once its cause is mended the server takes the version, without its uploader", async () => {
-  writeFileSync(rig.path("mended"), "");
+test("release retry installs the rejected version without its uploader once the check hook passes", async () => {
+  writeFileSync(rig.path("fixed"), "");
   const ended = await rig.client([...rig.signed("release", "retry", "-d", DEST), rig.addressOf(3)]);
   expect(ended, ended.stderr).toMatchObject({ status: 0 });
   expect(shown("page")).toEqual(["two", "two", "two", "two"]);

@@ -1,4 +1,4 @@
-/** Commands of our client in a cluster that has servers of 0.6.12 alone. */
+/** Runs our client against a cluster that consists only of (emulated) 0.6.12 servers. */
 import { appendFileSync, chmodSync, existsSync, mkdirSync, renameSync, writeFileSync } from "node:fs";
 import { afterEach, beforeAll, expect, test } from "vitest";
 import { build } from "../adapters/built.ts";
@@ -6,7 +6,7 @@ import { Mounts } from "../rig/mounts.ts";
 import { OldServer } from "../rig/old-server.ts";
 import { plant, Rig } from "../rig/rig.ts";
 
-const LARGE = "0123456789abcdef".repeat(4_096); // two blocks
+const LARGE = "0123456789abcdef".repeat(4_096); // Two blocks long.
 
 const canMount = existsSync("/dev/fuse") && process.getuid?.() === 0;
 
@@ -29,7 +29,7 @@ async function began(net: string): Promise<string> {
   return address;
 }
 
-test("patch renames, copies and makes executable: the client gives what these servers request", async () => {
+test("patch renames, copies and sets the executable bit, supplying the blocks that a 0.6.12 server requests", async () => {
   const address = await began("127.0.161");
   const changes = ["--rename", "/a:/b", "--copy", "/d/large:/copy", "--set-exec", "/program"];
   const words = rig.signed("patch", "-d", "/site/current", ...changes, "-t", "8s", address);
@@ -43,28 +43,31 @@ test("patch renames, copies and makes executable: the client gives what these se
   });
 });
 
-test.skipIf(!canMount)("so does a commit of a mount, also for blocks that have not changed", async () => {
-  await began("127.0.163");
-  const mounts = new Mounts(rig, "/site/current", [1]);
-  try {
-    await mounts.mount("mnt", "--write");
-    renameSync(mounts.at("mnt", "/a"), mounts.at("mnt", "/b"));
-    appendFileSync(mounts.at("mnt", "/d/large"), "more");
-    chmodSync(mounts.at("mnt", "/program"), 0o755);
-    const { status, stderr } = await mounts.later("commit", "mnt");
-    expect([status, stderr]).toEqual([0, expect.any(String)]);
-    expect(old.tree("/site/current")).toEqual({
-      "/b": "one",
-      "/program*": "#!/bin/sh\n",
-      "/d/large": `${LARGE}more`,
-    });
-    expect((await mounts.later("end", "mnt")).status).toBe(0);
-  } finally {
-    mounts.close();
-  }
-});
+test.skipIf(!canMount)(
+  "mount commit supplies the blocks that a 0.6.12 server requests, including unchanged ones",
+  async () => {
+    await began("127.0.163");
+    const mounts = new Mounts(rig, "/site/current", [1]);
+    try {
+      await mounts.mount("mnt", "--write");
+      renameSync(mounts.at("mnt", "/a"), mounts.at("mnt", "/b"));
+      appendFileSync(mounts.at("mnt", "/d/large"), "more");
+      chmodSync(mounts.at("mnt", "/program"), 0o755);
+      const { status, stderr } = await mounts.later("commit", "mnt");
+      expect([status, stderr]).toEqual([0, expect.any(String)]);
+      expect(old.tree("/site/current")).toEqual({
+        "/b": "one",
+        "/program*": "#!/bin/sh\n",
+        "/d/large": `${LARGE}more`,
+      });
+      expect((await mounts.later("end", "mnt")).status).toBe(0);
+    } finally {
+      mounts.close();
+    }
+  },
+);
 
-test("a file whose name is not UTF-8 is not sent", async () => {
+test("does not upload a file with a non-UTF-8 name to a 0.6.12 server", async () => {
   const address = await began("127.0.162");
   const folder = rig.path("latin");
   mkdirSync(folder);

@@ -1,4 +1,7 @@
-/** A version that some servers try first, on real servers. */
+/**
+ * Canary rollouts on four real servers: the first server installs a version, and the others follow only after its hooks
+ * succeed.
+ */
 import { once } from "node:events";
 import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -23,7 +26,7 @@ beforeAll(async () => {
   await build();
   rig = await Rig.create("127.0.148");
   const check = rig.script('[ ! -e "$CIRUELA_DIR/broken" ] || { echo "line 3: unexpected }"; exit 1; }');
-  // The command ends when the test says so.
+  // The `after` hook blocks until the test deletes the file `hold`.
   const after = rig.script(`
     [ ! -e "$CIRUELA_DIR/awkward" ] || { echo "no such unit"; exit 3; }
     while [ -e "${rig.path("hold")}" ]; do sleep 0.05; done
@@ -57,7 +60,7 @@ beforeEach(async () => {
   expect(ended, ended.stderr).toMatchObject({ status: 0 });
 });
 
-test("the others wait until the first is content, also without the client", async () => {
+test("holds the other servers until the canary's hook succeeds, then continues even if the client was killed", async () => {
   writeFileSync(rig.path("hold"), "");
   const client = rig.spawnClient(rig.signed("sync", ...words({ page: "new" }, "--canary", "1,all")));
   const ended = endOf(client);
@@ -70,12 +73,12 @@ test("the others wait until the first is content, also without the client", asyn
   await until("all servers have the version", () => SERVERS.every((server) => here(server) === "new"));
 }, 60_000);
 
-test("the way back from a complete release turns nothing back", async () => {
+test("rejects the pre-signed rollback once the rollout has completed", async () => {
   const ended = await rig.sync(...words({ page: "complete" }, "--canary", "1,all"));
   expect(ended, ended.stderr).toMatchObject({ status: 0, stderr: expect.not.stringContaining("warning") });
   const [present, old] = ((await rig.page(1, `/history${DEST}/`)) as HistoryPage).versions;
   const timestamp = Date.parse((present?.first ?? present?.signatures)?.[0]?.timestamp ?? "") + WAY_BACK_MS;
-  // Ed25519 gives the same signature again that listings have shown.
+  // Ed25519 is deterministic, so signing again reproduces the rollback signature that listings exposed.
   const [key] = (await gatherKeys({ files: [rig.keyFile], variables: [] }, {})).keys;
   const upload = { path: DEST as VPath, image: old?.image as ImageId, timestamp, oldImage: null };
   const signatures =
@@ -85,7 +88,7 @@ test("the way back from a complete release turns nothing back", async () => {
   socket.send(
     encodeFrame({ kind: "request", id: 1, request: { type: "ReplaceDir", ...upload, signatures } }),
   );
-  // Receipts of other servers may come before the answer.
+  // Receipts from other servers may arrive before the response.
   const answer = await new Promise((done) =>
     socket.on("message", (bytes: Buffer) => {
       const frame = decodeFrame(Uint8Array.from(bytes));
@@ -98,7 +101,7 @@ test("the way back from a complete release turns nothing back", async () => {
   expect(history.stdout.split("\n")[0]).toMatch(/ present .* on 4 of 4 servers$/);
 }, 60_000);
 
-test("a version that the first server refuses comes to none", async () => {
+test("installs a version on no server when the canary's check hook rejects it", async () => {
   const ended = await rig.sync(...words({ page: "new", broken: "x" }, "--canary", "1,all"));
   expect(ended.status, ended.stderr).toBe(3);
   expect(ended.stderr).toContain("line 3: unexpected }");
@@ -106,7 +109,7 @@ test("a version that the first server refuses comes to none", async () => {
   expect(SERVERS.map(here)).toEqual(SERVERS.map(() => `before ${before}`));
 }, 60_000);
 
-test("where nothing was before, the client ends when the first server has refused the version", async () => {
+test("exits with status 3 when the canary rejects the first version of a new path", async () => {
   const source = plant(rig.path("first"), { page: "new", broken: "x" });
   const ended = await rig.sync("--replace", `${source}:/site/first`, "--canary", "1,all", rig.addressOf(1));
   expect(ended.status, ended.stderr).toBe(3);
@@ -114,15 +117,15 @@ test("where nothing was before, the client ends when the first server has refuse
   expect(SERVERS.some((server) => existsSync(join(rig.rootOf(server), "first")))).toBe(false);
 }, 60_000);
 
-test("where the first server has trouble with it, the version before comes back", async () => {
+test("rolls the canary back to the previous version when its after hook fails", async () => {
   const ended = await rig.sync(...words({ page: "new", awkward: "x" }, "--canary", "n1,50%,all"));
   expect(ended.status, ended.stderr).toBe(3);
   expect(ended.stderr).toContain("no such unit");
-  await until("the first server is back", () => here(1) === `before ${before}`);
+  await until("the first server has rolled back", () => here(1) === `before ${before}`);
   expect(OTHERS.map(here)).toEqual(OTHERS.map(() => `before ${before}`));
 }, 60_000);
 
-test("a release is stopped while its first server shows it, and released again", async () => {
+test("release stop rolls back a rollout that has reached the canary, and release retry completes it", async () => {
   writeFileSync(rig.path("hold"), "");
   const client = endOf(rig.spawnClient(rig.signed("sync", ...words({ page: "new" }, "--canary", "1,all"))));
   await until("the first server has the version", () => here(1) === "new");
@@ -143,7 +146,7 @@ test("a release is stopped while its first server shows it, and released again",
   expect(SERVERS.map(here)).toEqual(SERVERS.map(() => "new"));
 }, 60_000);
 
-test("a server that cannot wait is named before anything is sent", async () => {
+test("names a server without canary support and uploads nothing", async () => {
   await rig.stop(3);
   await rig.start(3, "--disable-feature", "canary");
   const ended = await rig.sync(...words({ page: "new" }, "--canary", "1,all"));

@@ -1,4 +1,7 @@
-/** `docs/security.md` step by step on five servers, from open to closed and to another key, under steady uploads. */
+/**
+ * Follows `docs/security.md` on five servers under continuous uploads: from open to closed mode, then through a key
+ * rotation.
+ */
 import { copyFileSync, existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
@@ -22,7 +25,7 @@ type Security = {
   readonly keys: readonly string[];
   readonly next_step: string | null;
 };
-/** With the token of the server's own key, as `ciruela-server token` prints it. */
+/** Reads the security section of a server's status page, using the token that `ciruela-server token` would print. */
 async function securityOf(server: number): Promise<Security> {
   const file = join(rig.configOf(server), "cluster.key");
   const [key] = existsSync(file) ? parseClusterKeys(file, readFileSync(file)).keys : [];
@@ -33,13 +36,13 @@ async function securityOf(server: number): Promise<Security> {
 
 type Uploads = { readonly results: readonly string[]; stop(): Promise<void> };
 
-/** A server that has not read its key yet speaks no TLS. */
+/** Ignores the TLS handshake error from a server that has not loaded its key yet, and rethrows any other error. */
 function isInPlain(error: unknown): null {
   if (error instanceof Error && "code" in error && error.code === "EPROTO") return null;
   throw error;
 }
 
-/** Each upload is another version, through the next server. */
+/** Uploads new versions until stopped, through each server in rotation. */
 function uploadSteadily(): Uploads {
   const tree = rig.path("tree");
   mkdirSync(tree, { recursive: true });
@@ -51,7 +54,7 @@ function uploadSteadily(): Uploads {
       writeFileSync(join(tree, "file"), `version ${results.length}`);
       const { status, stderr } = await rig.sync("--replace", `${tree}:/site/x`, rig.addressOf(server));
       results.push(status === 0 ? "stored" : `${status}: ${stderr}`);
-      await pause(300); // uploads without a pause take the processors from other tests
+      await pause(300); // Back-to-back uploads would starve other tests of CPU.
     }
   })();
   return {
@@ -63,7 +66,7 @@ function uploadSteadily(): Uploads {
   };
 }
 
-test("no upload fails while a cluster closes, and while it gets another key", async () => {
+test("no upload fails while the cluster switches to closed mode and rotates its key", async () => {
   await rig.startAll(SERVERS.length);
   const uploads = uploadSteadily();
   const file = rig.path("cluster.key");
@@ -72,7 +75,7 @@ test("no upload fails while a cluster closes, and while it gets another key", as
   const copy = (): void => {
     for (const each of SERVERS) copyFileSync(file, join(rig.configOf(each), "cluster.key"));
   };
-  /** As an operator waits, who looks at each server. */
+  /** Waits, as an operator would, until every server reports these keys and the expected next step. */
   const untilNext = async (says: RegExp | null, keys: readonly string[]): Promise<void> => {
     for (const each of SERVERS)
       await until(`server ${each}: ${String(says)}`, async () => {
@@ -81,9 +84,9 @@ test("no upload fails while a cluster closes, and while it gets another key", as
         const { next_step: next, keys: own } = found;
         return own.join() === keys.join() && (says === null ? next === null : says.test(next ?? ""));
       });
-    // One upload at least has begun since then: the cluster stays in each step for a while.
+    // Wait for two more results, so that at least one whole upload runs during this migration step.
     const before = uploads.results.length;
-    await until("two uploads have ended", () => uploads.results.length >= before + 2);
+    await until("two uploads have finished", () => uploads.results.length >= before + 2);
   };
 
   const one = await keygen();

@@ -1,4 +1,7 @@
-/** A source that changes between its digests and its blocks: who uploads is told at once, and which file it was. */
+/**
+ * If a source file changes after it was hashed but before its blocks are sent, the client must fail promptly and name
+ * the file.
+ */
 import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../adapters/built.ts";
@@ -17,14 +20,14 @@ afterAll(() => rig.close());
 
 test.each([
   ["removed", (file: string) => rmSync(file)],
-  ["written anew", (file: string) => writeFileSync(file, Buffer.alloc(100_000, "b"))],
-  ["cut", (file: string) => writeFileSync(file, "a")],
-] as const)("a file that was %s", async (how, change) => {
+  ["rewritten", (file: string) => writeFileSync(file, Buffer.alloc(100_000, "b"))],
+  ["truncated", (file: string) => writeFileSync(file, "a")],
+] as const)("fails promptly and names a source file that was %s during the upload", async (how, change) => {
   const folder = rig.path(how.replace(" ", "-"));
   const file = `${folder}/sub/file`;
   mkdirSync(`${folder}/sub`, { recursive: true });
   writeFileSync(file, Buffer.alloc(100_000, "a"));
-  // A server that stands still asks for no block before the change.
+  // Suspend the server so that it cannot request any block before the file changes.
   process.kill(rig.pidOf(1), "SIGSTOP");
   const began = Date.now();
   const client = rig.spawnClient(rig.signed("sync", "--replace", `${folder}:/site/x`, rig.addressOf(1)));
@@ -32,7 +35,7 @@ test.each([
   client.stderr?.on("data", (bytes: Buffer) => (said += bytes.toString()));
   const ended = endOf(client);
   try {
-    await until("the source is digested", () => said.includes("Done "));
+    await until("the source has been hashed", () => said.includes("Done "));
     change(file);
   } finally {
     process.kill(rig.pidOf(1), "SIGCONT");

@@ -1,4 +1,7 @@
-/** A check that writes into files of the new version, which are those of the visible one. */
+/**
+ * Tests a check hook that writes to a file of the new version. Unchanged files are hard links, so the write also
+ * corrupts the live version.
+ */
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
@@ -33,14 +36,14 @@ const fileOf = (server: number, name: string): string =>
   readFileSync(join(rig.rootOf(server, "site"), "current", name), "utf8");
 
 test.each(["0", "1"])(
-  "what it has changed is fetched again from other servers (it ends with %s)",
+  "repairs from peers a file that the check hook modified (hook exit status %s)",
   async (status) => {
     const first = await upload({ version: `before ${status}` });
     expect(first, first.stderr).toMatchObject({ status: 0 });
     const second = await upload({ version: `after ${status}`, writes: "", status });
     expect(second.stderr).toContain("check_changed");
     expect(second.stderr).toContain("the hook modified the version's files (same.log)");
-    await until("the file is mended", () => fileOf(1, "same.log") === "line");
+    await until("the file is repaired", () => fileOf(1, "same.log") === "line");
     expect([fileOf(1, "version"), fileOf(2, "version")]).toEqual([`before ${status}`, `after ${status}`]);
     await until("no problem is left", async () => !JSON.stringify(await rig.page(1)).includes("damage of"));
   },

@@ -1,11 +1,14 @@
-/** Auto-clean: the same images stay on every server, also on one that comes later, and what is listed is never removed. */
+/**
+ * Auto-clean on real servers: all servers retain the same images, including one that joins later, and images on the
+ * keep list are never removed.
+ */
 import { mkdirSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../adapters/built.ts";
 import { until } from "../rig/process.ts";
 import { Rig } from "../rig/rig.ts";
 
-const LOOKS_MS = 60_000; // two looks are ten seconds apart
+const LOOKS_MS = 60_000; // Auto-clean passes run ten seconds apart.
 const SERVERS = [1, 2, 3];
 let rig: Rig;
 beforeAll(async () => {
@@ -36,7 +39,9 @@ function configure(server: number, peers: readonly number[]): void {
   rig.configure(server, peers, { old: { more } });
 }
 
-test("what is not kept goes from all servers and does not come back", { timeout: 120_000 }, async () => {
+test("removes expired images from every server permanently, and removes nothing when the keep list is missing", {
+  timeout: 120_000,
+}, async () => {
   writeFileSync(rig.path("keep"), "# for the archive\nv1\n");
   for (const server of SERVERS) configure(server, SERVERS);
   await Promise.all(SERVERS.map((each) => rig.start(each, "--aggressive-index-gc")));
@@ -56,22 +61,22 @@ test("what is not kept goes from all servers and does not come back", { timeout:
 
   await until("its index is gone as well", () => indexesOf(1) === kept.length);
 
-  // Nothing is left of it, and a server that starts anew, or comes only now, has the same.
+  // No files of the removed image remain, and neither a restarted nor a new server brings it back.
   await until("no tree is left behind", () =>
     SERVERS.every((each) => readdirSync(rig.rootOf(each, "old")).length === kept.length),
   );
   await rig.stop(2);
   configure(4, [1]);
   await Promise.all([rig.start(2), rig.start(4)]);
-  await until("the fourth has them as well", () => imagesOn(4).join() === kept.join());
+  await until("the new server has the same images", () => imagesOn(4).join() === kept.join());
   expect(imagesOn(2)).toEqual(kept);
 
-  // Without the list nothing is removed, and the operator is told.
+  // If the keep list is missing, the server removes nothing and reports a problem.
   rmSync(rig.path("keep"));
   writeFileSync(`${source}/file`, "v5");
   await rig.sync("--append", `${source}:/old/v5`, rig.addressOf(1));
   const told = async (): Promise<boolean> => JSON.stringify(await rig.page(1)).includes("keep list of old");
-  await until("it is a problem", told, LOOKS_MS);
+  await until("the missing keep list is reported", told, LOOKS_MS);
   expect(imagesOn(1)).toEqual([...kept, "v5"]);
   expect(rig.logOf(1)).toContain("keep_list_problem");
 });

@@ -1,4 +1,7 @@
-/** Every command of the client against closed servers: what it may do with which key, and what it says where it may not. */
+/**
+ * Runs every client command against a closed cluster, to check which keys may read or upload and how the client reports
+ * a denial.
+ */
 import { spawnSync } from "node:child_process";
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { readFile } from "node:fs/promises";
@@ -20,7 +23,7 @@ let rig: Rig;
 let team: Key;
 let reader: Key;
 let stranger: Key;
-/** Reads /pay, which server 3 does not have. */
+/** This key may read /pay, a base directory that is not configured on server 3. */
 let bob: Key;
 let leaver: Key;
 let entry: string;
@@ -59,7 +62,7 @@ afterAll(() => rig.close());
 const as = (key: Key, command: string, ...more: readonly string[]) =>
   rig.client([command, "-i", key.file, ...more, entry]);
 
-test("a first upload tells the fingerprint and keeps it, and all servers get the image", async () => {
+test("prints and pins the cluster fingerprint on the first upload, which reaches all servers", async () => {
   const first = await as(team, "sync", "--replace", `${rig.path("source")}:/site/a`);
   expect(first).toMatchObject({ status: 0 });
   expect(first.stderr).toContain(`first connection to the cluster with the key ${CLUSTER.id}`);
@@ -70,7 +73,7 @@ test("a first upload tells the fingerprint and keeps it, and all servers get the
   for (const each of NUMBERS) expect(readFileSync(join(rig.rootOf(each), "a/a.txt"), "utf8")).toBe("first");
 }, 30_000);
 
-test("commands that read work with a key that may read, also of one directory alone", async () => {
+test("runs every reading and editing command with a key that has access to only one base directory", async () => {
   const text = async (...words: readonly [string, ...string[]]): Promise<string> => {
     const ended = await as(team, ...words);
     expect(ended, `${words.join(" ")}: ${ended.stderr}`).toMatchObject({ status: 0 });
@@ -102,7 +105,7 @@ test("commands that read work with a key that may read, also of one directory al
 }, 60_000);
 
 test.each(["all", "2"])(
-  "--confirm %s with a key that may not read says so at once",
+  "--confirm %s fails immediately when the key has no read access",
   async (count) => {
     const upload = ["--json", "-t", "25s", "--replace", `${rig.path("source")}:/secret/${count}`] as const;
     const ended = await as(team, "sync", "--confirm", count, ...upload);
@@ -115,7 +118,7 @@ test.each(["all", "2"])(
   60_000,
 );
 
-test("with enforced download-keys an uploader does not read, and a reader does not upload", async () => {
+test("with enforce-download-keys, an upload key cannot read and a download key cannot upload", async () => {
   const upload = ["--replace", `${rig.path("source")}:/secret/a`] as const;
   expect(await as(team, "sync", ...upload)).toMatchObject({ status: 0 });
   const refused = await as(team, "cat", "--json", "-d", "/secret/a", "-f", "/a.txt");
@@ -126,11 +129,11 @@ test("with enforced download-keys an uploader does not read, and a reader does n
   const changed = await as(reader, "sync", ...upload);
   expect(changed).toMatchObject({ status: 3 });
   expect(changed.stderr).toContain("signature_mismatch");
-  // Its page of status has nothing of other directories.
+  // The status output for this key must not mention other base directories.
   expect((await as(reader, "status")).stdout).not.toMatch(/site|other/);
 }, 30_000);
 
-test("a server that refuses a key or a reader is not called dead, nor said to lack the directory", async () => {
+test("reports a server that denies access as refused, not as unresponsive or unconfigured", async () => {
   const source = rig.path("source");
   const upload = await rig.sync("--replace", `${source}:/pay/a`, entry);
   expect(upload).toMatchObject({ status: 0 });
@@ -152,9 +155,9 @@ test("a server that refuses a key or a reader is not called dead, nor said to la
   }
 }, 60_000);
 
-test("watch tells versions of a directory that a key may read", async () => {
+test("watch reports versions only to a key with read access", async () => {
   const watch = (key: Key, path: string) =>
-    // The command ends the client that has started it.
+    // The shell command kills its parent, the watch client.
     rig.client([
       "watch",
       "-i",
@@ -174,7 +177,7 @@ test("watch tells versions of a directory that a key may read", async () => {
   expect(await watch(stranger, "/site/a")).toMatchObject({ status: 77, stdout: "" });
 }, 30_000);
 
-test("a client whose keys are unknown, or that has none, hears only that", async () => {
+test("reports only key_not_allowed to a client with an unknown key or no key", async () => {
   for (const words of [["-i", stranger.file], []]) {
     const ended = await rig.client(["ls", "--json", ...words, "-d", "/site/a", entry]);
     expect(ended.status).toBe(77);
@@ -187,7 +190,7 @@ test("a client whose keys are unknown, or that has none, hears only that", async
   expect(existsSync(join(rig.rootOf(1), "b"))).toBe(false);
 }, 30_000);
 
-test("in a terminal, a rejected key is a single error", async () => {
+test("prints a single error line in a terminal when the key is rejected", async () => {
   const source = rig.path("source");
   const commands = [["sync", "--replace", `${source}:/site/b`], ["rollback", "-d", "/site/a"], ["status"]];
   const screens = commands.map(async (words) => {
@@ -201,7 +204,7 @@ test("in a terminal, a rejected key is a single error", async () => {
 }, 60_000);
 
 test.runIf(existsSync("/dev/fuse") && process.geteuid?.() === 0)(
-  "a mounted directory is read, and its changes are uploaded, with and without the mount",
+  "reads a mounted directory and uploads its changes, even after the mount process was killed",
   async () => {
     const source = plant(rig.path("mounted-source"), { "a.txt": "first", "b.txt": "second" });
     expect(await rig.sync("--replace", `${source}:/site/mounted`, entry)).toMatchObject({ status: 0 });
@@ -226,7 +229,7 @@ test.runIf(existsSync("/dev/fuse") && process.geteuid?.() === 0)(
 );
 
 test.runIf(existsSync("/dev/fuse") && process.geteuid?.() === 0)(
-  "a user whose key was removed hears that from a mount and from watch, and can drop changes",
+  "mount and watch report a revoked key, and mount discard still drops local changes",
   async () => {
     const at = rig.path("left");
     const watch = rig.spawnClient(["watch", "-i", leaver.file, "-d", "/site/a", entry]);
@@ -237,7 +240,7 @@ test.runIf(existsSync("/dev/fuse") && process.geteuid?.() === 0)(
       const words = ["mount", "-i", leaver.file, "-d", "/site/a", "--write", "--cache-size", "0", at, entry];
       expect(await rig.client(words)).toMatchObject({ status: 0 });
       writeFileSync(join(at, "new"), "never uploaded");
-      await until("watch has begun", () => said.includes("signed"));
+      await until("watch has started", () => said.includes("signed"));
       for (const each of NUMBERS)
         writeFileSync(join(rig.configOf(each), "keys/team.key"), `${team.publicLine}\n`);
       await until("watch is refused", () => said.includes("your keys no longer have read access"));
@@ -255,7 +258,7 @@ test.runIf(existsSync("/dev/fuse") && process.geteuid?.() === 0)(
   30_000,
 );
 
-test("--cluster believes its fingerprint alone, also from a file or a variable", async () => {
+test("--cluster trusts only the given fingerprint, which may also come from a file or an environment variable", async () => {
   const ls = (more: readonly string[], environment: Record<string, string> = {}) =>
     rig.client(["ls", "--json", "-i", team.file, ...more, "-d", "/site/a", entry], environment);
   writeFileSync(rig.path("print"), `# the key of the office\n${CLUSTER.id}\n`);
@@ -269,7 +272,7 @@ test("--cluster believes its fingerprint alone, also from a file or a variable",
     expect(resultOf(await ls(["--cluster", wrong]))).toMatchObject({ status: 64, reason: "usage" });
 }, 30_000);
 
-test("a server with another key than before is refused, and so is one without TLS", async () => {
+test("rejects a server whose key differs from the pinned one, or that no longer uses TLS", async () => {
   const home = rig.path("other-home");
   mkdirSync(join(home, ".config/ciruela"), { recursive: true });
   const file = join(home, ".config/ciruela/known_clusters");
@@ -285,7 +288,7 @@ test("a server with another key than before is refused, and so is one without TL
   writeFileSync(file, `${entry}:${rig.port} ${OTHER.id}\n`);
   rig.configure(4, []);
   await rig.start(4);
-  expect(resultOf(await ls(rig.addressOf(4)))).toMatchObject({ status: 66 }); // open, and without an image
+  expect(resultOf(await ls(rig.addressOf(4)))).toMatchObject({ status: 66 }); // The server is open and has no image.
   writeFileSync(file, `${rig.addressOf(4)}:${rig.port} ${CLUSTER.id}\n`);
   expect(resultOf(await ls(rig.addressOf(4)))).toMatchObject({ status: 69, reason: "no_tls" });
   const upload = ["sync", "--replace", `${rig.path("source")}:/site/a`];
@@ -297,7 +300,7 @@ test("a server with another key than before is refused, and so is one without TL
   }
 }, 30_000);
 
-test("uploads go on while the key of the cluster is replaced, also by a client that has not heard of it", async () => {
+test("uploads succeed during a cluster key rotation, even if the client has not learnt the new key yet", async () => {
   const steps = [[CLUSTER, OTHER], [OTHER, CLUSTER], [OTHER]];
   const upload = async (version: string): Promise<void> => {
     writeFileSync(rig.path("source/a.txt"), version);

@@ -1,4 +1,7 @@
-/** A real server joins a closed cluster without the line `mode: closed`. */
+/**
+ * A server that has the cluster key but no `mode: closed` setting joins a closed cluster. It must never expose the
+ * cluster's data in plaintext.
+ */
 import { existsSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
@@ -29,7 +32,7 @@ beforeAll(async () => {
 }, 60_000);
 afterAll(() => rig.close());
 
-/** Asks a page in plain again and again until the server has the image; the answers that have come. */
+/** Polls a status page over plain HTTP until the server has the image, and returns the distinct responses. */
 async function answersInPlain(server: number, path: string): Promise<ReadonlySet<string>> {
   const answers = new Set<string>();
   const hasImage = (): boolean => existsSync(rig.rootOf(server, "site/secret/file"));
@@ -42,7 +45,7 @@ async function answersInPlain(server: number, path: string): Promise<ReadonlySet
   return answers;
 }
 
-test("a new server that no other one lists is closed before its first answer", async () => {
+test("a new server that no peer lists switches to closed mode before it serves its first request", async () => {
   const [answers] = await Promise.all([answersInPlain(3, "/configs/"), rig.start(3)]);
   expect([...answers]).toEqual([
     "426 This cluster requires HTTPS. Use https:// with the same host and port.",
@@ -50,7 +53,7 @@ test("a new server that no other one lists is closed before its first answer", a
   await rig.stop(3);
 }, 60_000);
 
-test("a new server that starts twice while the closed ones are down follows them later, and stays closed", async () => {
+test("a new server that restarts while its closed peers are down adopts closed mode later and keeps it", async () => {
   await rig.stop(1);
   await rig.start(2);
   await rig.stop(2, "SIGKILL");

@@ -1,4 +1,7 @@
-/** A closed server and keys that are not in the open: each is asked for once, and only where the server wants a proof. */
+/**
+ * Authentication with keys that are protected by a passphrase or held by ssh-agent. The client must prompt once per
+ * key, and only if the server requires authentication.
+ */
 import { execFileSync, spawn, type ChildProcess } from "node:child_process";
 import { chmodSync, existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";
@@ -35,13 +38,13 @@ afterAll(async () => {
   await rig.close();
 });
 
-/** A session of its own has no terminal. */
+/** Runs the client in its own session, so that it has no controlling terminal. */
 function run(words: readonly string[], environment: Record<string, string>, server = 1): Promise<Ended> {
   const where = ["-d", "/site/a", rig.addressOf(server)];
   return endOf(rig.spawnClient([...words, ...where], { detached: true, environment }));
 }
 
-/** A home directory whose key has a passphrase, and the program that answers for its user. */
+/** Creates a home directory with a passphrase-protected key, and a slow SSH_ASKPASS script that counts its prompts. */
 function lockedHome(): { readonly environment: Record<string, string>; readonly asked: () => number } {
   const home = rig.path(`locked-${Math.random().toString(36).slice(2)}`);
   mkdirSync(`${home}/.ssh`, { recursive: true });
@@ -59,7 +62,7 @@ function lockedHome(): { readonly environment: Record<string, string>; readonly 
 }
 
 test.each([["cat", "-f", "/file"], ["status"], ["audit"]])(
-  "%s asks for a passphrase once, and waits for a slow user",
+  "%s prompts for the passphrase once and does not time out on a slow user",
   async (...words) => {
     const { environment, asked } = lockedHome();
     const ended = await run(words, environment);
@@ -69,7 +72,7 @@ test.each([["cat", "-f", "/file"], ["status"], ["audit"]])(
   30_000,
 );
 
-test("a mixed server needs no proof, also over TLS", async () => {
+test("does not prompt for a passphrase when the server is in mixed mode, even over TLS", async () => {
   const { environment, asked } = lockedHome();
   for (const more of [[], ["--cluster", CLUSTER.id]]) {
     const ended = await run(["cat", ...more, "-f", "/file"], environment, 2);
@@ -78,7 +81,7 @@ test("a mixed server needs no proof, also over TLS", async () => {
   expect(asked()).toBe(0);
 });
 
-test("an agent proves its keys, and one that refuses is told as that", async () => {
+test("authenticates through ssh-agent, and reports or skips a key that the agent refuses to sign with", async () => {
   const add = (...words: readonly string[]) =>
     execFileSync("ssh-add", ["-q", ...words], {
       env: { ...process.env, SSH_AUTH_SOCK: socket },
@@ -88,7 +91,7 @@ test("an agent proves its keys, and one that refuses is told as that", async () 
   add(rig.keyFile);
   expect(await run(["cat", "-f", "/file"], home)).toMatchObject({ status: 0, stdout: "content" });
   add("-D");
-  add("-c", rig.keyFile); // asks for a confirmation, which has no terminal
+  add("-c", rig.keyFile); // This key needs a confirmation, which fails without a terminal.
   const refused = await run(["cat", "-f", "/file"], home);
   expect(refused.status).toBe(78);
   expect(refused.stderr).toContain("error: ssh-agent did not sign");

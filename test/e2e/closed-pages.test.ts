@@ -1,4 +1,4 @@
-/** What the pages of real closed servers show to users, and to named page tokens. */
+/** Access control for the status pages of closed servers, for user keys and for named page tokens. */
 import { generateKeyPairSync, sign } from "node:crypto";
 import { appendFileSync, existsSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { request } from "node:http";
@@ -22,7 +22,7 @@ const USER = Buffer.from(pair.publicKey.export({ format: "jwk" }).x ?? "", "base
 ) as PublicKey;
 
 let rig: Rig;
-/** The user may read all of server 1, and `shared` of server 2, which also has `secret`. */
+/** The user may read everything on server 1. On server 2, the user may read `shared` but not `secret`. */
 beforeAll(async () => {
   await build();
   rig = await Rig.create("127.0.186");
@@ -48,7 +48,7 @@ const withToken =
   (token: string): Headers =>
   () => ({ authorization: `Bearer ${token}` });
 
-/** `STATUS BODY` of server 1. */
+/** Requests a page from server 1 over TLS and returns `STATUS BODY`. */
 async function get(path: string, headers: Headers): Promise<string> {
   const address = `${rig.addressOf(1)}:${rig.port}` as Address;
   const { socket } = await connectTls({ address, localAddress: undefined });
@@ -63,7 +63,7 @@ async function get(path: string, headers: Headers): Promise<string> {
   });
 }
 
-test("a user sees a directory of another server only with a key that may read it there", async () => {
+test("shows a user a base directory of another server only if their key may read it on that server", async () => {
   const from = `from=${rig.addressOf(2)}:${rig.port}`;
   const relayed = [`/paths/?${from}`, `/changes/?${from}`, "/servers/?path=/secret/a&path=/shared/a"];
   await Promise.all(
@@ -85,7 +85,7 @@ test("a user sees a directory of another server only with a key that may read it
     expect(await get(path, asUser)).toMatch(/^40[34] /);
 }, 60_000);
 
-test("a named token counts while its line is there, and one for metrics opens nothing else", async () => {
+test("accepts a named token until its line is removed, and limits a metrics token to /metrics", async () => {
   const file = join(rig.configOf(1), "page-tokens.txt");
   const add = (...words: readonly string[]) =>
     start([process.execPath, SERVER, "token", "-c", rig.configOf(1), ...words]).ended;
@@ -103,7 +103,7 @@ test("a named token counts while its line is there, and one for metrics opens no
   const metrics = made.stdout.trim();
   const text = readFileSync(file, "utf8");
   expect([text.includes(anna), statSync(file).mode & 0o777]).toEqual([false, 0o644]);
-  await until("the tokens count", async () => (await status("/metrics", metrics)) === "200");
+  await until("the tokens are accepted", async () => (await status("/metrics", metrics)) === "200");
   const digest = /SHA256:(\S+)/.exec(text)?.[1] ?? "";
   expect(await Promise.all([anna, metrics, digest].map((token) => status("/status/", token)))).toEqual([
     "200",
@@ -112,7 +112,7 @@ test("a named token counts while its line is there, and one for metrics opens no
   ]);
 
   writeFileSync(file, text.replace(/^anna .*/, `pasted ${anna}`));
-  await until("the token has ended", async () => (await status("/status/", anna).catch(() => "")) === "401");
+  await until("the token is revoked", async () => (await status("/status/", anna).catch(() => "")) === "401");
   expect(await status("/metrics", metrics)).toBe("200");
   expect(await rig.page(1)).toMatchObject({
     problems: [{ about: "page tokens", what: expect.stringContaining("page-tokens.txt:1:1: line ignored") }],

@@ -1,4 +1,4 @@
-/** Real servers that share a cluster key, as their peers, their operators and strangers see them. */
+/** Real servers in closed mode: peers authenticate each other, and unlisted hosts and eavesdroppers learn nothing. */
 import { createSocket } from "node:dgram";
 import { existsSync } from "node:fs";
 import { connect, createServer } from "node:net";
@@ -25,7 +25,7 @@ type Status = {
 };
 const statusOf = async (server: number): Promise<Status> => (await rig.page(server)) as Status;
 
-test("three closed servers prove their key to each other, and a stranger hears nothing of them", async () => {
+test("three closed servers authenticate each other and reveal nothing to an unlisted host", async () => {
   const numbers = [1, 2, 3];
   for (const each of numbers) {
     rig.configure(each, numbers);
@@ -53,13 +53,13 @@ test("three closed servers prove their key to each other, and a stranger hears n
   });
   expect(said).toMatch(/^HTTP\/1\.1 426 /);
   expect(said).not.toMatch(/ciruela|n1|site|server:|date:/i);
-  // Datagrams of the servers went back and forth meanwhile.
+  // The servers have been gossiping in the meantime, so any reply to our datagrams would have arrived.
   expect(await statusOf(1)).toMatchObject({ problems: [] });
   expect(heard).toEqual([]);
   udp.close();
 }, 60_000);
 
-test("an upload to one closed server reaches all of them, and a recording of its connection has no name or content", async () => {
+test("replicates an upload to all closed servers without exposing names or content on the wire", async () => {
   const passed: Buffer[] = [];
   const relay = createServer((client) => {
     const server = connect({ host: rig.addressOf(2), port: rig.port });

@@ -1,4 +1,4 @@
-/** The key of a cluster from the first command on: made, given to a running server, lost, and replaced. */
+/** Lifecycle of the cluster key: generation, installation on a running server, rotation and loss. */
 import { readFileSync, renameSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
@@ -19,21 +19,21 @@ const program = (...words: readonly string[]): Promise<Ended> =>
   start([process.execPath, SERVER, ...words]).ended;
 const keyFileOf = (server: number): string => join(rig.configOf(server), "cluster.key");
 
-/** Makes a key, or adds one to the file, and has its fingerprint. */
+/** Runs `keygen` to create or extend a key file, and returns the fingerprint of the new key. */
 async function keygen(file: string, ...more: readonly string[]): Promise<string> {
   const { status, stdout } = await program("keygen", file, ...more);
   expect([status, stdout]).toEqual([0, expect.stringMatching(FINGERPRINT)]);
   return stdout.trim();
 }
 
-/** What `--check-config` prints of the key and the mode. */
+/** Returns the lines about the mode and the cluster key from the output of `--check-config`. */
 async function checked(server: number, ...more: readonly string[]): Promise<readonly string[]> {
   const { status, stdout } = await start([...rig.commandOf(server), "--check-config", ...more]).ended;
   expect(status).toBe(0);
   return stdout.split("\n").filter((line) => /^(mode|cluster key) /.test(line));
 }
 
-/** The changes that a server has logged, as `MODE FINGERPRINT...`. */
+/** Returns the server's `security_changed` log events, each as `MODE FINGERPRINT...`. */
 function changesOf(server: number): readonly string[] {
   const lines = rig.logOf(server).split("\n");
   return lines
@@ -42,7 +42,7 @@ function changesOf(server: number): readonly string[] {
     .map(({ mode, keys }) => `${mode} ${keys}`);
 }
 
-test("keygen makes a secret file, adds a second key to it, and never writes over one", async () => {
+test("keygen creates a private key file, appends a key with --add, and never overwrites a file", async () => {
   const file = rig.path("new.key");
   const first = await keygen(file);
   expect(statSync(file).mode & 0o777).toBe(0o600);
@@ -60,7 +60,7 @@ test("keygen makes a secret file, adds a second key to it, and never writes over
   expect(missing).toMatchObject({ status: 78, stderr: expect.stringContaining("no such file") });
 });
 
-test("token prints that of the first key, which every server of the cluster has", async () => {
+test("token prints the token of the first cluster key, even after a second key is added", async () => {
   rig.configure(1, [1]);
   const missing = await program("token", "-c", rig.configOf(1));
   expect(missing).toMatchObject({
@@ -75,19 +75,19 @@ test("token prints that of the first key, which every server of the cluster has"
   expect(await program("-c", rig.configOf(1), "token")).toEqual(before);
 });
 
-test("a running server takes its first key, follows a rotation, and does not start without a key again", async () => {
+test("a running server loads its first key and follows a rotation, but refuses to restart once the key file is gone", async () => {
   rig.configure(2, [2]);
   await rig.start(2);
   expect(await checked(2)).toEqual(["mode open"]);
   const one = await keygen(keyFileOf(2));
-  await until("it has the key", () => changesOf(2).length === 1);
+  await until("the server has loaded the key", () => changesOf(2).length === 1);
   const two = await keygen(keyFileOf(2), "--add");
-  await until("it has both", () => changesOf(2).length === 2);
+  await until("the server has loaded both keys", () => changesOf(2).length === 2);
   const [first = "", second = ""] = readFileSync(keyFileOf(2), "utf8").split("\n");
   writeFileSync(keyFileOf(2), `${second}\n${first}\n`);
-  await until("it uses the new one", () => changesOf(2).length === 3);
+  await until("the server uses the new key", () => changesOf(2).length === 3);
   writeFileSync(keyFileOf(2), `${second}\n`);
-  await until("it has the new one alone", () => changesOf(2).length === 4);
+  await until("the server has only the new key", () => changesOf(2).length === 4);
   expect(changesOf(2)).toEqual([
     `mixed ${one}`,
     `mixed ${one} ${two}`,
@@ -108,20 +108,20 @@ test("a running server takes its first key, follows a rotation, and does not sta
   await rig.start(2, "--mode", "open");
   expect(await checked(2)).toEqual(["mode open"]);
   expect(await rig.stop(2)).toBe(0);
-}, 120_000); // a dozen programs one after the other
+}, 120_000); // The test runs about a dozen processes in sequence.
 
-test("`mode: closed` counts after a reload, and its line may go without opening the server", async () => {
+test("applies `mode: closed` on reload, and stays closed when the setting is removed", async () => {
   rig.configure(3, [3]);
   const id = await keygen(keyFileOf(3));
   await rig.start(3);
   const settings = join(rig.configOf(3), "server.yaml");
   writeFileSync(settings, "mode: closed\n");
   process.kill(rig.pidOf(3), "SIGHUP");
-  await until("it is closed", () => changesOf(3).length === 1);
+  await until("the server is closed", () => changesOf(3).length === 1);
   expect(changesOf(3)).toEqual([`closed ${id}`]);
   expect(await rig.stop(3)).toBe(0);
   rmSync(settings);
   expect(await checked(3)).toEqual(["mode closed", `cluster key ${id}`]);
   writeFileSync(settings, "mode: mixed\n");
   expect(await checked(3)).toEqual(["mode mixed", `cluster key ${id}`]);
-}, 120_000); // a dozen programs one after the other
+}, 120_000); // The test runs about a dozen processes in sequence.

@@ -1,4 +1,4 @@
-/** `--confirm`: what counts is what servers say when they are asked themselves. */
+/** Tests `--confirm`, which counts a server only after that server has confirmed the version to the client directly. */
 import { writeFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../adapters/built.ts";
@@ -26,7 +26,7 @@ function client(command: string, ...args: readonly string[]): Promise<Ended> {
   return rig.client(rig.signed(command, "--json", ...args, rig.addressOf(1)));
 }
 
-test("every command that uploads ends with 0 when all three servers have said it", async () => {
+test("sync, put-file and patch exit with status 0 once all three servers have confirmed", async () => {
   const sent = await client("sync", "--replace", `${source}:/site/current`, "--confirm", "all");
   expect(sent).toMatchObject({ status: 0 });
   expect(confirmedBy(sent)).toEqual(addresses(1, 2, 3));
@@ -40,7 +40,7 @@ test("every command that uploads ends with 0 when all three servers have said it
   expect(confirmedBy(patched)).toEqual(addresses(1, 2, 3));
 });
 
-test("a server that is known and dead is missed until it is back; two are enough where two are asked for", async () => {
+test("--confirm all waits for a dead server to restart, while --confirm 2 succeeds without it", async () => {
   await until("server 1 knows server 3", async () =>
     Object.keys((await rig.page(1, "/peers/")) as object).includes("3".padStart(32, "0")),
   );

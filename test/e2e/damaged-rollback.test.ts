@@ -1,4 +1,4 @@
-/** A single real server rolls back to a retained version that another program has modified. */
+/** A single real server rolls back to a retained version that another process has modified. */
 import { execFileSync } from "node:child_process";
 import { readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -29,7 +29,7 @@ async function uploadTwoVersions(name: string): Promise<void> {
   }
 }
 
-test("copies the retained files after chmod -R g+w", async () => {
+test("rolls back by copying the retained files when chmod -R g+w has changed their modes", async () => {
   await uploadTwoVersions("modes");
   execFileSync("chmod", ["-R", "g+w", site()]);
   const ended = await rollback("modes", "-t", "60s");
@@ -38,7 +38,7 @@ test("copies the retained files after chmod -R g+w", async () => {
   expect(statSync(site("modes", "page")).mode & 0o777).toBe(0o644);
 });
 
-test("names the server and the file that is missing, and keeps the current version", async () => {
+test("fails a rollback when a retained file is missing, names the server and file, and keeps the current version", async () => {
   await uploadTwoVersions("lost");
   for (const tree of readdirSync(site()).filter((name) => name.startsWith(".tmp.lost.")))
     rmSync(site(tree, "page"), { force: true });

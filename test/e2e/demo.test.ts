@@ -1,4 +1,4 @@
-/** What a newcomer runs first. */
+/** Tests the demo (`npm start`), which is the first thing a new user runs. */
 import { spawn, spawnSync } from "node:child_process";
 import { readdirSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -12,7 +12,7 @@ beforeAll(build);
 
 const leftovers = () => readdirSync(tmpdir()).filter((name) => name.startsWith("ciruela-demo-"));
 
-test("without a terminal it shows four servers with one image, ends with 0, and leaves nothing", async () => {
+test("deploys one image to four servers, exits with status 0 and cleans up when run without a terminal", async () => {
   const before = leftovers();
   const child = spawn(process.execPath, [DEMO], { stdio: ["ignore", "pipe", "pipe"] });
   const { status, stdout, stderr } = await endOf(child);
@@ -22,11 +22,11 @@ test("without a terminal it shows four servers with one image, ends with 0, and 
   expect(images.map(([, server]) => server)).toEqual(["1", "2", "3", "4"]);
   expect(new Set(images.map(([, , image]) => image)).size).toBe(1);
   expect(leftovers().filter((name) => !before.includes(name))).toEqual([]);
-  const folder = /(\/[^ ]*ciruela-demo-[A-Za-z0-9]+)/.exec(stdout)?.[1] ?? "no folder";
+  const folder = /(\/[^ ]*ciruela-demo-[A-Za-z0-9]+)/.exec(stdout)?.[1] ?? "no directory";
   expect(spawnSync("ps", ["-eo", "args"], { encoding: "utf8" }).stdout).not.toContain(folder);
 });
 
-test("a directory that is not there is said, with 64", async () => {
+test("exits with status 64 and names the source directory when it does not exist", async () => {
   const child = spawn(process.execPath, [DEMO, "/no/such/place"], { stdio: ["ignore", "pipe", "pipe"] });
   expect(await endOf(child)).toMatchObject({ status: 64, stderr: expect.stringContaining("/no/such/place") });
 });

@@ -1,4 +1,6 @@
-/** One file of a directory, edited or put, by the client alone: the servers have the rest. */
+/**
+ * Tests `edit` and `put-file`, which change one file of a deployed directory without a local copy of the other files.
+ */
 import { randomBytes } from "node:crypto";
 import {
   chmodSync,
@@ -41,7 +43,7 @@ beforeAll(async () => {
 });
 afterAll(() => rig.close());
 
-/** An editor as a shell script that gets the file as `$1`. */
+/** Returns an environment whose editor is a shell script. The script receives the file as `$1`. */
 const editor = (script: string): Environment => ({ CIRUELA_EDITOR: rig.script(script) });
 
 const current = (server: number, path = "") => `${rig.rootOf(server)}/current${path}`;
@@ -52,7 +54,7 @@ const put = (local: string, file: string, ...more: readonly string[]) =>
     rig.signed("put-file", "-d", "/site/current", "-s", local, "-f", file, ...more, rig.addressOf(1)),
   );
 
-/** Somebody else, while the editor runs. */
+/** Returns a shell command that simulates another client uploading `file` while the editor is open. */
 function faster(file: string, content: string): string {
   const local = rig.path(`other-${randomBytes(4).toString("hex")}`);
   writeFileSync(local, content);
@@ -63,7 +65,7 @@ function faster(file: string, content: string): string {
 
 const temporary = () => readdirSync(rig.path("tmp")).filter((name) => name.startsWith("ciruela-file-"));
 
-/** What was kept, which is all that a client has left behind. */
+/** Reads and deletes the edits that a failed `edit` saved, and checks that it left no other temporary files. */
 function textKept({ stderr }: Ended): string {
   const kept = /your edits are kept in "([^"]+)"/.exec(stderr)?.[1] ?? "";
   const text = readFileSync(kept, "utf8");
@@ -73,9 +75,9 @@ function textKept({ stderr }: Ended): string {
 }
 afterEach(() => expect(temporary()).toEqual([]));
 
-const INTERRUPT = "\u0003"; // Ctrl-C
+const INTERRUPT = "\u0003"; // The Ctrl-C character.
 
-/** `edit` at a terminal of its own; each answer is typed when its question is asked. */
+/** Runs `edit` in a pseudo-terminal, and types each answer when its prompt appears. */
 async function editAtTerminal(
   script: string,
   answers: readonly (readonly [question: RegExp, answer: string])[],
@@ -87,7 +89,10 @@ async function editAtTerminal(
   child.stdout?.on("data", (bytes: Buffer) => (shown += bytes.toString()));
   const ended = new Promise<number | null>((done) => child.once("close", done));
   for (const [question, answer] of answers) {
-    await until(`${question} is asked`, () => child.exitCode !== null || question.test(shown.slice(seen)));
+    await until(
+      `the prompt ${question} appears`,
+      () => child.exitCode !== null || question.test(shown.slice(seen)),
+    );
     seen = shown.length;
     child.stdin?.write(answer === INTERRUPT ? answer : `${answer}\n`);
   }
@@ -102,7 +107,7 @@ async function everywhere(path: string, content: Buffer): Promise<void> {
   );
 }
 
-test("an edited file is there on every server, and all others are what they were, in their inodes", async () => {
+test("deploys an edited file to every server, and preserves the content and inodes of the other files", async () => {
   const inodes = SERVERS.map((server) => statSync(current(server, "/sub/large")).ino);
   const ended = await edit("/data.json", editor(`sed -i s/1/2/ "$1"`));
   expect(ended).toMatchObject({ status: 0, stdout: expect.stringMatching(/^safe to disconnect: /) });
@@ -115,20 +120,23 @@ test("an edited file is there on every server, and all others are what they were
   expect(new Set(trees).size).toBe(1);
 });
 
-test("an edited program stays executable", async () => {
+test("keeps the executable bit of an edited file", async () => {
   expect(await edit("/run", editor(`echo exit 0 >> "$1"`))).toMatchObject({ status: 0 });
   await everywhere("/run", Buffer.from("#!/bin/sh\nexit 0\n"));
   for (const server of SERVERS) expect(statSync(current(server, "/run")).mode & 0o777).toBe(0o755);
 });
 
-test("what an editor leaves beside the file is not uploaded", async () => {
+test("does not upload backup files that the editor creates", async () => {
   const ended = await edit("/sub/large", editor(`cp "$1" "$1~"; sed -i.bak '1s/^/x/' "$1"`));
   expect(ended, ended.stderr).toMatchObject({ status: 0 });
-  await until("all have it", () => new Set(SERVERS.map((each) => readTree(current(each)).digest)).size === 1);
+  await until(
+    "all servers have the same tree",
+    () => new Set(SERVERS.map((each) => readTree(current(each)).digest)).size === 1,
+  );
   expect(readdirSync(current(1, "/sub")).toSorted()).toEqual(["empty", "large", "link"]);
 });
 
-test("an editor may be words for a shell, and a file with blanks in its name", async () => {
+test("accepts an editor command with shell arguments, and an editor path that contains spaces", async () => {
   const script = rig.script(`echo "$1" > "$2"`);
   expect(await put(script, "/words")).toMatchObject({ status: 0 });
   expect(await edit("/words", { CIRUELA_EDITOR: `${script} 'one word'` })).toMatchObject({ status: 0 });
@@ -139,14 +147,14 @@ test("an editor may be words for a shell, and a file with blanks in its name", a
   await everywhere("/words", Buffer.from("blank\n"));
 });
 
-describe("nothing is changed", () => {
+describe("an unsuccessful edit leaves the servers unchanged", () => {
   const before = () => SERVERS.map((server) => readTree(current(server)).digest);
   test.each([
-    ["by an editor that changes nothing", "true", 0, /file is unchanged.*code --wait/],
-    ["by an editor that fails and has written nothing", "exit 7", 1, /exited with status 7/],
-    ["by an editor that removes the file", `rm "$1"`, 1, /removed the file/],
-    ["by an editor that is not there", null, 1, /cannot be started \(ENOENT\)/],
-  ])("%s", async (_, script, status, says) => {
+    ["the editor changes nothing", "true", 0, /file is unchanged.*code --wait/],
+    ["the editor fails without writing", "exit 7", 1, /exited with status 7/],
+    ["the editor removes the file", `rm "$1"`, 1, /removed the file/],
+    ["the editor does not exist", null, 1, /cannot be started \(ENOENT\)/],
+  ])("uploads nothing when %s", async (_, script, status, says) => {
     const trees = before();
     const environment = script === null ? { CIRUELA_EDITOR: rig.path("absent") } : editor(script);
     const ended = await edit("/data.json", environment);
@@ -156,16 +164,19 @@ describe("nothing is changed", () => {
   });
 
   test.each([
-    ["ends with an error", "exit 7", 1, /exited with status 7: nothing was uploaded/],
+    ["exits with an error", "exit 7", 1, /exited with status 7: nothing was uploaded/],
     ["is killed", "kill -KILL $$", 1, /was terminated by SIGKILL: nothing was uploaded/],
-    ["still runs when the client is ended", "kill -TERM $PPID; sleep 1", 143, /SIGTERM/],
-  ])("by an editor that has written and %s: the text is kept", async (_, script, status, says) => {
-    const trees = before();
-    const ended = await edit("/data.json", editor(`echo written > "$1"; ${script}`));
-    expect(ended).toMatchObject({ status, stdout: "", stderr: expect.stringMatching(says) });
-    expect(textKept(ended)).toBe("written\n");
-    expect(before()).toEqual(trees);
-  });
+    ["is still running when the client gets SIGTERM", "kill -TERM $PPID; sleep 1", 143, /SIGTERM/],
+  ])(
+    "saves the edits locally when the editor has written the file and %s",
+    async (_, script, status, says) => {
+      const trees = before();
+      const ended = await edit("/data.json", editor(`echo written > "$1"; ${script}`));
+      expect(ended).toMatchObject({ status, stdout: "", stderr: expect.stringMatching(says) });
+      expect(textKept(ended)).toBe("written\n");
+      expect(before()).toEqual(trees);
+    },
+  );
 
   test.each([
     ["/no/such", 3, /no_such_file/],
@@ -174,12 +185,12 @@ describe("nothing is changed", () => {
     ["/data.json/x", 3, /not_a_directory/],
     ["data.json", 1, /--file/],
     ["/sub/../data.json", 1, /--file/],
-  ])("when %s is to be edited", async (file, status, says) => {
+  ])("rejects %s as the file to edit", async (file, status, says) => {
     const ended = await edit(file, editor("exit 9"));
     expect(ended).toMatchObject({ status, stdout: "", stderr: expect.stringMatching(says) });
   });
 
-  test("when there is no such directory, or no server", async () => {
+  test("fails when the directory does not exist or the server is unreachable", async () => {
     const at = (path: string, server: number) =>
       rig.client(rig.signed("edit", "-d", path, "-f", "/a", rig.addressOf(server)));
     expect(await at("/site/absent", 1)).toMatchObject({
@@ -192,7 +203,7 @@ describe("nothing is changed", () => {
     });
   });
 
-  test("when another client was faster: the text is kept", async () => {
+  test("saves the edits locally when another client uploaded first", async () => {
     const ended = await edit("/data.json", editor(`${faster("/data.json", "{}")}\necho mine > "$1"`));
     expect(ended).toMatchObject({ status: 3, stdout: "" });
     expect(ended.stderr).toMatch(/replace_doesnt_match_index/);
@@ -201,7 +212,7 @@ describe("nothing is changed", () => {
     await everywhere("/data.json", Buffer.from("{}"));
   });
 
-  test("in a file that another client has changed too, also when it is to be redone", async () => {
+  test("saves the edits locally when another client changed the same file, even with --redo", async () => {
     const script = `${faster("/data.json", "theirs")}\necho mine > "$1"`;
     const ended = await edit("/data.json", editor(script), "--redo", "3");
     expect(ended).toMatchObject({ status: 3, stdout: "" });
@@ -211,7 +222,7 @@ describe("nothing is changed", () => {
   });
 });
 
-test("the command that is told for a text that was kept works when it is pasted", async () => {
+test("prints a put-file command for the saved edits that works when pasted into a shell", async () => {
   const key = rig.path("key with 'quotes'");
   copyFileSync(rig.keyFile, key);
   const words = ["edit", "-i", key, "-k", "KEY", "-d", "/site/current", "-f", "/data.json", rig.addressOf(2)];
@@ -228,18 +239,21 @@ test("the command that is told for a text that was kept works when it is pasted"
   expect(textKept(ended)).toBe("pasted\n");
 });
 
-test.each([0, 1, 32_768, 65_536, 10_000_000])("a file of %i bytes is put, and edited again", async (size) => {
-  const local = rig.path(`local-${size}`);
-  const content = randomBytes(size);
-  writeFileSync(local, content);
-  expect(await put(local, `/new/deep/${size}`)).toMatchObject({ status: 0 });
-  await everywhere(`/new/deep/${size}`, content);
-  const ended = await edit(`/new/deep/${size}`, editor(`printf x >> "$1"`));
-  expect(ended).toMatchObject({ status: 0 });
-  await everywhere(`/new/deep/${size}`, Buffer.concat([content, Buffer.from("x")]));
-});
+test.each([0, 1, 32_768, 65_536, 10_000_000])(
+  "uploads a file of %i bytes with put-file and then edits it",
+  async (size) => {
+    const local = rig.path(`local-${size}`);
+    const content = randomBytes(size);
+    writeFileSync(local, content);
+    expect(await put(local, `/new/deep/${size}`)).toMatchObject({ status: 0 });
+    await everywhere(`/new/deep/${size}`, content);
+    const ended = await edit(`/new/deep/${size}`, editor(`printf x >> "$1"`));
+    expect(ended).toMatchObject({ status: 0 });
+    await everywhere(`/new/deep/${size}`, Buffer.concat([content, Buffer.from("x")]));
+  },
+);
 
-test("what is put over a file keeps its exec bit, and as a new file has that of the local one", async () => {
+test("put-file keeps the executable bit of an existing file, and copies the local bit to a new file", async () => {
   const local = rig.path("tool");
   writeFileSync(local, "#!/bin/sh\nexit 1\n", { mode: 0o755 });
   expect(await put(local, "/tool", "--json")).toMatchObject({ status: 0 });
@@ -259,7 +273,7 @@ test("what is put over a file keeps its exec bit, and as a new file has that of 
   });
 });
 
-test("what can be read to its end is put: a pipe, and a file that tells no size", async () => {
+test("put-file reads from a pipe and from a /proc file that reports no size", async () => {
   const words = rig.signed("put-file", "-d", "/site/current", "-f", "/piped", "-s");
   const line = (source: string) => `${rig.commandLine(words)} ${source} ${rig.addressOf(1)}`;
   for (const [shell, content] of [
@@ -273,7 +287,7 @@ test("what can be read to its end is put: a pipe, and a file that tells no size"
   }
 });
 
-test("what cannot be put is told, with what to do", async () => {
+test("put-file explains how to fix an overlong name, a directory as the source and an unreadable source", async () => {
   const local = rig.path("short");
   writeFileSync(local, "short");
   expect(await put(local, `/${"n".repeat(300)}`)).toMatchObject({
@@ -284,7 +298,7 @@ test("what cannot be put is told, with what to do", async () => {
     status: 1,
     stderr: expect.stringMatching(/^error: --source .* is a directory: specify a file$/m),
   });
-  // Memory of a process can be opened, and its first page not be read: also root is refused.
+  // `/proc/self/mem` can be opened, but reading its first page fails even for root.
   expect(await put("/proc/self/mem", "/x")).toMatchObject({
     status: 1,
     stderr: expect.stringMatching(
@@ -294,9 +308,9 @@ test("what cannot be put is told, with what to do", async () => {
 });
 
 test.each([
-  ["without a word of each server", "mine", []],
-  ["with one", "mine too", ["--confirm", "all"]],
-])("a change of another file meanwhile is no loss with --redo, %s: both are there", async (_, mine, more) => {
+  ["without --confirm", "mine", []],
+  ["with --confirm all", "mine too", ["--confirm", "all"]],
+])("--redo preserves a concurrent change to another file, %s", async (_, mine, more) => {
   const script = `${faster("/theirs", `beside ${mine}`)}\necho ${mine} > "$1"`;
   const ended = await edit("/data.json", editor(script), "--redo", "1", ...more);
   expect(ended).toMatchObject({
@@ -307,7 +321,7 @@ test.each([
   await everywhere("/theirs", Buffer.from(`beside ${mine}`));
 });
 
-test("of several that put files at once, each comes to its turn with --redo", async () => {
+test("all concurrent put-file commands succeed with --redo", async () => {
   const files = [1, 2, 3].map((each) => `/turn-${each}`);
   const ended = await Promise.all(
     files.map((file) => {
@@ -320,9 +334,9 @@ test("of several that put files at once, each comes to its turn with --redo", as
   for (const file of files) await everywhere(file, Buffer.from(file));
 });
 
-describe("at a terminal", () => {
+describe("edit in a terminal", () => {
   const upload = /Upload it to \/site\/current\? /;
-  test("the difference is shown and asked about; no is no, and keeps the text", async () => {
+  test("shows a diff and prompts before uploading, and saves the edits locally if the user declines", async () => {
     const content = readFileSync(current(1, "/data.json"));
     const { status, shown } = await editAtTerminal(`echo other > "$1"`, [[upload, "n"]]);
     expect(status).toBe(1);
@@ -333,13 +347,13 @@ describe("at a terminal", () => {
     await everywhere("/data.json", content);
   });
 
-  test("a user that interrupts the question is told where the text is", async () => {
+  test("prints where the edits are saved when the user presses Ctrl-C at the prompt", async () => {
     const { status, shown } = await editAtTerminal(`echo other > "$1"`, [[upload, INTERRUPT]]);
     expect(status).toBe(130);
     expect(textKept({ status, stdout: "", stderr: shown })).toBe("other\n");
   });
 
-  test("to do it again on top of another's change is offered", async () => {
+  test("offers to reapply the edit on top of a concurrent upload", async () => {
     const script = `${faster("/theirs", "again")}\necho "$PPID" > "$1"`;
     const answers = [
       [upload, "y"],

@@ -1,4 +1,6 @@
-/** `history`, `diff`, `rollback` and `release` against a real server with `check` and `after` hooks. */
+/**
+ * Tests `history`, `diff`, `rollback` and `release` on a real server where the `after` hook fails for some versions.
+ */
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
@@ -18,7 +20,7 @@ beforeAll(async () => {
 }, 120_000);
 afterAll(() => rig.close());
 
-/** Uploads one file to `/site/NAME` and returns the image id. */
+/** Uploads one file to `/site/NAME`, making the `after` hook succeed or fail, and returns the image ID. */
 async function upload(name: string, page: string, after: "done" | "failed"): Promise<string> {
   if (after === "failed") writeFileSync(rig.path("broken"), "");
   else rmSync(rig.path("broken"), { force: true });
@@ -49,7 +51,7 @@ test("history, diff and rollback use retained versions when every after hook has
   const versions = rowsOf(await read("broken", "history", "--json")).filter(({ type }) => type === "version");
   expect(versions.map(({ bytes }) => bytes)).toEqual([3, 2, undefined]);
   expect(await read("broken", "diff")).toMatchObject({ status: 0, stdout: "content  /page  2 B -> 3 B\n" });
-  expect(await sign("broken", "rollback")).toMatchObject({ status: 3 }); // the hook fails again
+  expect(await sign("broken", "rollback")).toMatchObject({ status: 3 }); // The hook fails again.
   expect(served("broken")).toBe("22");
 });
 

@@ -1,4 +1,4 @@
-/** Servers and clients of which some speak a feature and others do not. */
+/** Tests feature negotiation between servers and clients that support different sets of optional protocol features. */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { FEATURES } from "../../kernel/features/feature.ts";
 import { build } from "../adapters/built.ts";
@@ -16,11 +16,11 @@ beforeAll(async () => {
 });
 afterAll(() => rig.close());
 
-test("each server says on its page what it speaks, and which peers speak something else", async () => {
+test("lists a server's features on its status page, along with the peers whose features differ", async () => {
   const pageOf = async (server: number) =>
     (await rig.page(server)) as { peers: { other_features: unknown[] } };
   await until(
-    "they have heard each other",
+    "the servers have learnt each other's features",
     async () =>
       (await pageOf(1)).peers.other_features.length + (await pageOf(2)).peers.other_features.length === 2,
   );
@@ -31,7 +31,7 @@ test("each server says on its page what it speaks, and which peers speak somethi
   expect(await pageOf(2)).toMatchObject({ features: [], peers: other(1, FEATURES) });
 });
 
-test("`status` says in one line where servers differ", async () => {
+test("status prints a single line that lists the features missing on each server", async () => {
   const ended = await rig.client(["status", rig.addressOf(1)]);
   const lines = ended.stderr.split("\n").filter((line) => line.includes("servers differ in features"));
   expect(lines).toEqual([
@@ -50,7 +50,7 @@ test("`status` says in one line where servers differ", async () => {
 test.each([
   ["with", []],
   ["without", WITHOUT],
-])("a client %s features uploads to both servers", async (name, options) => {
+])("a client %s optional features can upload through either server", async (name, options) => {
   const source = plant(rig.path(name), { file: name, "other/file": "content" });
   const words = ["--append", `${source}:/site/${name}`, "--confirm", "all"];
   for (const [at, server] of [1, 2].entries()) {
@@ -62,7 +62,7 @@ test.each([
   }
 });
 
-test("a name that no feature has is refused with the list", async () => {
+test("--disable-feature rejects an unknown name and lists the valid ones", async () => {
   const ended = await rig.client(["--disable-feature", "wings", "status", rig.addressOf(1)]);
   expect(ended).toMatchObject({ status: 64, stderr: expect.stringContaining(FEATURES.join(", ")) });
 });

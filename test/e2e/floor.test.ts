@@ -1,4 +1,7 @@
-/** A state that is damaged while its server is down: who sends an older signature again turns nothing back. */
+/**
+ * Replay protection must survive a state file that is corrupted while the server is down: resubmitting an old signature
+ * must not roll the path back.
+ */
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { WebSocket } from "ws";
@@ -32,11 +35,11 @@ async function publish(text: string, server = 1): Promise<void> {
   expect(ended.status, ended.stderr).toBe(0);
 }
 
-/** What the state says is sent as a client would send it. */
+/** Resubmits the signed version from a state file to server 1 as an upload request, and returns the response. */
 async function replay(state: Uint8Array): Promise<Response> {
   const decoded = decodeState(state);
   const version = decoded.ok ? versionOf(decoded.value) : null;
-  if (version === null) throw new Error("a state has a version");
+  if (version === null) throw new Error("the state file must contain a version");
   const { image, timestamp, signatures } = version;
   const socket = new WebSocket(`ws://${rig.addressOf(1)}:${rig.port}/`);
   await new Promise((done) => socket.once("open", done));
@@ -45,14 +48,14 @@ async function replay(state: Uint8Array): Promise<Response> {
   const bytes = await new Promise<Buffer>((done) => socket.once("message", done));
   socket.close();
   const frame = decodeFrame(fromHex(toHex(bytes)));
-  if (!frame.ok || frame.message.kind !== "response") throw new Error("no answer");
+  if (!frame.ok || frame.message.kind !== "response") throw new Error("expected a response frame");
   return frame.message.response;
 }
 
 const problems = async (server = 1): Promise<readonly string[]> =>
   ((await rig.page(server)) as { problems: { what: string }[] }).problems.map(({ what }) => what);
 
-test("an old upload is refused, the bytes stay, the operator is told, and a new upload ends it", async () => {
+test("rejects a replayed old upload after the state file is corrupted, and reports a problem until the next upload", async () => {
   await publish("old");
   const old = readFileSync(stateFile());
   await publish("new");
@@ -70,16 +73,16 @@ test("an old upload is refused, the bytes stay, the operator is told, and a new 
   expect([shown(), await problems()]).toEqual(["new", []]);
 });
 
-test("another server brings back what was published, though its tree stands there", async () => {
+test("restores a corrupted state file from a peer", async () => {
   for (const each of [2, 3]) rig.configure(each, [2, 3]);
   await Promise.all([rig.start(2), rig.start(3)]);
   await publish("kept", 2);
-  await until("both have it", () => existsSync(stateFile(3)) && existsSync(stateFile(2)));
+  await until("both servers have the state file", () => existsSync(stateFile(3)) && existsSync(stateFile(2)));
   await rig.stop(2);
   writeFileSync(stateFile(2), "x");
   await rig.start(2);
-  await until("its state is there again", () => existsSync(stateFile(2)));
-  await until("nothing is wrong", async () => (await problems(2)).length === 0);
+  await until("the state file is restored", () => existsSync(stateFile(2)));
+  await until("the server reports no problems", async () => (await problems(2)).length === 0);
   expect(shown(2)).toBe("kept");
-  await until("nothing is left over", () => readdirSync(rig.rootOf(2)).join(" ") === "app");
+  await until("no temporary trees remain", () => readdirSync(rig.rootOf(2)).join(" ") === "app");
 });

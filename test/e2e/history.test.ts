@@ -1,4 +1,4 @@
-/** Versions that real servers keep: listed, compared, and taken back. */
+/** Tests `history`, `diff` and `rollback` on real servers that retain old versions. */
 import { readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
@@ -16,7 +16,7 @@ beforeAll(async () => {
   rig = await Rig.create("127.0.153");
   for (const server of SERVERS) {
     rig.configure(server, SERVERS);
-    // The third keeps none, so that it gets an old version from the others.
+    // Server 3 retains no versions, so a rollback makes it fetch the old version from its peers.
     if (server !== 3) writeFileSync(join(rig.configOf(server), "server.yaml"), "keep-versions: 3\n");
   }
   await Promise.all(SERVERS.map((server) => rig.start(server)));
@@ -44,7 +44,7 @@ const rollback = (...more: readonly string[]): Promise<Ended> =>
 const page = (server: number): string => join(rig.rootOf(server, "site"), "current", "page");
 const pages = (): readonly string[] => SERVERS.map((server) => readFileSync(page(server), "utf8"));
 
-test("history lists the versions with their keys and what each has changed", async () => {
+test("history lists each version with its signing key and its change counts", async () => {
   const ended = await reads("history", "--json");
   expect(ended, ended.stderr).toMatchObject({ status: 0 });
   const rows = rowsOf(ended).filter(({ type }) => type === "version");
@@ -57,7 +57,7 @@ test("history lists the versions with their keys and what each has changed", asy
   expect((await reads("history")).stdout).toContain(`${images[2]}  present  signed 20`);
 });
 
-test("diff names what differs between two versions", async () => {
+test("diff lists the files that differ between two versions", async () => {
   expect((await reads("diff")).stdout).toBe("removed  /more  2 B\ncontent  /page  3 B -> 5 B\n");
   const [first = "", second = ""] = images;
   const named = await reads("diff", "--from", first.slice(0, 8), "--to", second.slice(0, 8));
@@ -65,7 +65,7 @@ test("diff names what differs between two versions", async () => {
   expect(await reads("diff", "--to", "0000")).toMatchObject({ status: 66 });
 });
 
-test("rollback returns to the version before, on every server, with later times", async () => {
+test("rollback restores the previous version on every server, with newer modification times", async () => {
   const before = statSync(page(1)).mtimeMs;
   const tried = await rollback("--dry-run");
   expect(tried, tried.stderr).toMatchObject({
@@ -80,7 +80,7 @@ test("rollback returns to the version before, on every server, with later times"
   expect(statSync(page(1)).mtimeMs).toBeGreaterThan(before);
 });
 
-test("after a restart an older version can be named, and the present one is nothing to do", async () => {
+test("rollback --to restores an older version after a restart, and does nothing for the current version", async () => {
   for (const server of SERVERS) await rig.stop(server);
   await Promise.all(SERVERS.map((server) => rig.start(server)));
   const [first = "", second = ""] = images;

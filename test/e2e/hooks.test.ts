@@ -1,4 +1,4 @@
-/** Commands of the operator before and after the swap, on real servers. */
+/** Tests the operator's `check` and `after` hooks, which run before and after the atomic switch, on real servers. */
 import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
@@ -44,7 +44,7 @@ const upload = (files: Record<string, string>, ...more: readonly string[]) => {
 const here = (server: number): string =>
   readFileSync(join(rig.rootOf(server, "site"), "current", "page"), "utf8");
 
-test("each version that passes its check is swapped in, and its command runs once with what has changed", async () => {
+test("installs each version that passes the check hook, and runs the after hook once with the list of changes", async () => {
   const first = await upload({ page: "one", old: "x" }, "--json");
   expect(first, first.stderr + first.stdout).toMatchObject({ status: 0 });
   const second = await upload({ page: "two", "new one": "x" }, "--json");
@@ -73,7 +73,7 @@ test("each version that passes its check is swapped in, and its command runs onc
   expect(said).toContainEqual({ check: "passed", after: "done", how: "", output: "" });
 }, 60_000);
 
-test("a version that its check refuses is never visible, and the client says why", async () => {
+test("never serves a version that the check hook rejects, and prints the hook's output on the client", async () => {
   const ended = await upload({ page: "three", broken: "x" }, "--early-timeout", "3s");
   expect(ended.status).toBe(3);
   expect(ended.stderr).toContain("check_refused");
@@ -82,17 +82,17 @@ test("a version that its check refuses is never visible, and the client says why
   for (const server of WITH_HOOKS) expect(here(server)).toBe("two");
   const rows = rowsOf(await upload({ page: "three", broken: "x" }, "--json", "--early-timeout", "3s"));
   const aborted = rows.filter(({ type }) => type === "aborted");
-  expect(new Set(aborted.map((row) => row["machine_id"])).size).toBe(3); // one of them is told by another server
+  expect(new Set(aborted.map((row) => row["machine_id"])).size).toBe(3); // One rejection is relayed by another server.
   expect(aborted[0]).toMatchObject({
     reason: "check_refused",
     hooks: { check: "refused", after: null, how: "exit code 1" },
   });
-  await until("the status page says it", async () =>
+  await until("the status page reports the rejection", async () =>
     JSON.stringify(await rig.page(2)).includes("hooks of /site/current"),
   );
 }, 60_000);
 
-test("a version whose later command fails stays, and the client ends with 3", async () => {
+test("keeps a version whose after hook fails, and the client exits with status 3", async () => {
   const ended = await upload({ page: "four", awkward: "x" }, "--json");
   expect(ended.status, ended.stdout).toBe(3);
   expect(resultOf(ended)).toMatchObject({ reason: "hook" });

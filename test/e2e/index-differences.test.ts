@@ -1,4 +1,7 @@
-/** Small changes of a directory with a long index: what goes over the client's line, with and without the feature. */
+/**
+ * Measures the client's traffic for small changes to a directory with a large index, with and without the
+ * `index-differences` feature.
+ */
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
@@ -8,7 +11,7 @@ import { build } from "../adapters/built.ts";
 import { until } from "../rig/process.ts";
 import { plant, Rig } from "../rig/rig.ts";
 
-/** 400 long names make an index of 110 kB. */
+/** 400 files with these long names produce an index of 110 kB. */
 const nameOf = (at: number): string => `d${at % 4}/${at}-${"n".repeat(200)}`;
 const INDEX_BYTES = 110_000;
 const SERVERS = [1, 2, 3];
@@ -34,7 +37,7 @@ afterAll(async () => {
   await rig.close();
 });
 
-/** Changes a file on all servers; returns the bytes to and from the client. */
+/** Changes one file on all servers, and returns the number of bytes that the client sent and received. */
 async function changed(command: "sync" | "put-file", ...before: readonly string[]) {
   const [name, text] = [nameOf(++version * 7), `version ${version}`];
   writeFileSync(join(source, name), text);
@@ -53,13 +56,13 @@ async function changed(command: "sync" | "put-file", ...before: readonly string[
   return { sent: relay.counted.sent - sent, received: relay.counted.received - received };
 }
 
-test("an update sends a difference, and a client without the feature the whole index", async () => {
+test("sync sends an index delta, or the whole index when the feature is disabled", async () => {
   expect((await changed("sync")).sent).toBeLessThan(INDEX_BYTES / 5);
   expect((await changed("sync", "--disable-feature", "index-differences")).sent).toBeGreaterThan(INDEX_BYTES);
   for (const each of SERVERS) expect(rig.logOf(each)).not.toMatch(/(difference|index)_refused/);
 });
 
-test("a second put-file reads a difference, and the whole index where its cache is damaged", async () => {
+test("a second put-file downloads only an index delta, unless the client's cache is corrupted", async () => {
   const caches = rig.path("caches");
   const environment = rig.environment.bind(rig);
   rig.environment = (more) => environment({ XDG_CACHE_HOME: caches, ...more });
@@ -72,7 +75,7 @@ test("a second put-file reads a difference, and the whole index where its cache 
   expect((await changed("put-file")).received).toBeGreaterThan(INDEX_BYTES);
 });
 
-test("a put-file builds on the upload of another client, and not on the index that it has kept", async () => {
+test("put-file applies its change to the latest upload, not to its stale cached index", async () => {
   await changed("put-file");
   await changed("sync");
   await changed("put-file");

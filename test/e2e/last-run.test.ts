@@ -1,4 +1,7 @@
-/** A server that starts knows how the one before ended, and what its clock showed then. */
+/**
+ * At startup, a server detects whether its previous run shut down cleanly, and whether the clock has gone back since
+ * then.
+ */
 import { existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../adapters/built.ts";
@@ -13,9 +16,9 @@ beforeAll(async () => {
 });
 afterAll(() => rig.close());
 
-/** Of the run that goes on. */
+/** Returns true if the running server logged at startup that its previous run did not shut down cleanly. */
 async function isSaidCut(): Promise<boolean> {
-  await until("it has looked at its disk", () => rig.logOf(1).includes('"recovered"'));
+  await until("the server has finished recovery", () => rig.logOf(1).includes('"recovered"'));
   return rig.logOf(1).includes('"last_run_cut"');
 }
 
@@ -24,7 +27,7 @@ const clockProblem = async (): Promise<string | undefined> => {
   return problems.find(({ about }) => about === "clock")?.what;
 };
 
-test("a stop leaves a mark, which the next start takes away; after a kill images are read again at once", async () => {
+test("writes a clean-shutdown marker on stop, removes it on start, and scrubs images immediately after a kill", async () => {
   await rig.start(1);
   const source = rig.path("source");
   mkdirSync(source);
@@ -46,7 +49,7 @@ test("a stop leaves a mark, which the next start takes away; after a kill images
   await rig.stop(1);
 });
 
-test("a clock that is behind what the last run has seen is told", async () => {
+test("reports a problem when the clock is earlier than it was during the previous run", async () => {
   const file = rig.path("offset");
   writeFileSync(file, String(3_600_000));
   await rig.start(1, "--override-clock", file);

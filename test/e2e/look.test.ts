@@ -1,4 +1,4 @@
-/** What stands at a path, seen from outside: listed, printed, fetched whole, and who holds it. */
+/** Tests the read-only commands `ls`, `cat`, `get` and `status` against real servers. */
 import { spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import {
@@ -41,7 +41,7 @@ afterAll(() => rig.close());
 const client = (...words: readonly string[]): Promise<Ended> => rig.client(words);
 const dir = ["-d", "/site/current"];
 
-test("ls says every entry, of one part its entries, and the key that has signed", async () => {
+test("ls lists all entries and the signing key, or only the entry given with -f", async () => {
   const ended = await client("ls", ...dir, "-i", rig.keyFile, rig.addressOf(2));
   expect(ended).toMatchObject({ status: 0 });
   expect(ended.stdout.replace(/ +/g, " ").split("\n")).toEqual([
@@ -65,7 +65,7 @@ test("ls says every entry, of one part its entries, and the key that has signed"
   ]);
 });
 
-test("cat writes a file as it is, whatever is in it", async () => {
+test("cat prints text and binary files unchanged", async () => {
   expect(await client("cat", ...dir, "-f", "/data.json", rig.addressOf(3))).toMatchObject({
     status: 0,
     stdout: `{"rate": 1}\n`,
@@ -76,7 +76,7 @@ test("cat writes a file as it is, whatever is in it", async () => {
   ).toBe(true);
 });
 
-test("get makes a new directory that is the same, and leaves nothing beside it", async () => {
+test("get creates an identical directory, leaves no temporary files, and refuses to overwrite", async () => {
   const out = rig.path("fetched");
   const ended = await client("get", ...dir, "-o", out, rig.addressOf(1));
   expect(ended).toMatchObject({ status: 0, stdout: expect.stringMatching(/ 9 entries/) });
@@ -86,7 +86,7 @@ test("get makes a new directory that is the same, and leaves nothing beside it",
   expect(again).toMatchObject({ status: 74, stderr: expect.stringMatching(/already exists/) });
 });
 
-test("status names each server, its images and when they were signed, also servers that the command line does not name", async () => {
+test("status discovers all servers and lists their images with the signing times", async () => {
   const ended = await client("status", ...dir, "--json", rig.addressOf(1));
   expect(ended.status).toBe(0);
   const servers = rowsOf(ended).filter(({ type }) => type === "server");
@@ -107,7 +107,7 @@ test("status names each server, its images and when they were signed, also serve
   });
 });
 
-test("what a server has no such path for is read from another that it names; the command fails when no server has it", async () => {
+test("reads a path from a peer when the entry server does not have it, and fails when no server does", async () => {
   const sent = await rig.sync("--replace", `${source}:/alone/x`, rig.addressOf(1));
   expect(sent, sent.stderr).toMatchObject({ status: 0 });
   const ended = await client("ls", "-d", "/alone/x", "--json", rig.addressOf(2));
@@ -121,10 +121,10 @@ test("what a server has no such path for is read from another that it names; the
   expect(status.stdout).toMatch(/n1 \(\S+\) {2}\/alone\/x .* complete/);
   const audit = rowsOf(await client("audit", "-d", "/alone/x", "--json", rig.addressOf(1)));
   const images = audit.filter(({ type }) => type === "server").map(({ image }) => image !== null);
-  expect(images, "what others have is not said of a server").toEqual([true, false, false]);
+  expect(images, "audit reports an image only for the server that has it").toEqual([true, false, false]);
 });
 
-test("in a directory that was removed nothing is fetched and nothing uploaded", async () => {
+test("get and sync fail cleanly when the working directory has been deleted", async () => {
   const away = (words: readonly string[]) => {
     const folder = rig.path("away");
     const enter = `mkdir ${folder} && cd ${folder} && rmdir ${folder}`;
@@ -138,7 +138,7 @@ test("in a directory that was removed nothing is fetched and nothing uploaded", 
   expect(existsSync(`${rig.rootOf(1)}/away`)).toBe(false);
 });
 
-describe("what fails says what, and with which status", () => {
+describe("error messages and exit statuses of read commands", () => {
   test.each([
     [["ls", "-d", "/site/absent", "HOST"], 66, /nothing_there/],
     [["cat", "-d", "/site/current", "-f", "/no", "HOST"], 66, /no_such_file/],
@@ -149,7 +149,7 @@ describe("what fails says what, and with which status", () => {
     [["ls", "HOST"], 64, /--dir/],
     [["ls", "-d", "/site/current"], 64, /no server/],
     [["ls", "-d", "/site/current", "--trusted-keys", "/no/such", "HOST"], 78, /cannot be read/],
-  ])("%j ends with %i", async (args, status, says) => {
+  ])("%j exits with status %i", async (args, status, says) => {
     const words = args.map((word) => (word === "HOST" ? rig.addressOf(1) : word));
     const ended = await client(...words);
     expect(ended).toMatchObject({ status, stdout: "", stderr: expect.stringMatching(says) });
@@ -157,7 +157,7 @@ describe("what fails says what, and with which status", () => {
     expect(objects.at(-1)).toMatchObject({ type: "result", status, message: expect.stringMatching(says) });
   });
 
-  test("a key that must have signed and has not", async () => {
+  test("get --trusted-keys fails when none of the trusted keys signed the image", async () => {
     const own = rig.path("own.pub");
     writeFileSync(own, `${rig.publicKey}\n`);
     const other = rig.path("other.pub");
@@ -173,7 +173,7 @@ describe("what fails says what, and with which status", () => {
   });
 });
 
-test("get shows at a terminal how much is here, and nothing of it stays on the screen", async () => {
+test("get shows a progress bar in a terminal and erases it when it finishes", async () => {
   const words = ["get", ...dir, "-o", rig.path("shown"), rig.addressOf(1)];
   const { status, stdout } = await endOf(rig.spawnAtTerminal(words, { TERM: "xterm", NO_COLOR: "1" }));
   expect(status).toBe(0);

@@ -1,4 +1,8 @@
-/** Changes of a mounted directory are uploaded by a client that has nothing but them. */
+/**
+ * Tests `commitChanges`, which uploads the changes of a mount although the client has only the changed bytes.
+ *
+ * The tests need no FUSE: most of them build the draft by hand and make the same change in a plain copy of the tree.
+ */
 import { randomBytes } from "node:crypto";
 import {
   appendFileSync,
@@ -56,7 +60,7 @@ afterAll(() => rig.close());
 
 const current = (server: number): string => `${rig.rootOf(server)}/current`;
 
-/** Uploads a directory, which every server then has. */
+/** Uploads a fresh directory and waits until every server has it. */
 async function upload(edit: (source: string) => void = () => {}): Promise<void> {
   const source = rig.path(`source${commits++}`);
   mkdirSync(`${source}/folder/inner`, { recursive: true });
@@ -80,7 +84,7 @@ async function allHave(wanted: string): Promise<void> {
       try {
         return readTree(current(server)).digest === digest;
       } catch {
-        return false; // it is being replaced
+        return false; // The tree is being replaced.
       }
     }),
   );
@@ -95,15 +99,15 @@ const firstServer = () => ({
 
 type Mount = {
   readonly version: Version;
-  /** What the user sees: a copy that tests change beside the draft. */
+  /** Directory with the expected result. Tests make each change both here and in the draft. */
   readonly seen: string;
   readonly changes: string;
   readonly entries: Map<string, DraftEntry>;
-  /** Blocks that were read of the version. */
+  /** Numbers of the blocks that were read from the base version. */
   readonly blocks: number[];
 };
 
-/** The version that the servers have, as a mount has it before any change. */
+/** Simulates a fresh mount of the servers' current version. */
 async function mount(): Promise<Mount> {
   const reading = await read(PATH, { kind: "index" }, firstServer(), NO_TRUST);
   if (!reading.ok) throw new Error(reading.code);
@@ -148,7 +152,9 @@ function fileAt({ entries }: Mount, path: string): File {
   return entry;
 }
 
-/** The only local bytes of a file, in the draft and in what the user sees. */
+/**
+ * Writes bytes to a file in both the draft and the expected tree. They replace any earlier local bytes in the draft.
+ */
 function write(mounted: Mount, path: string, from: number, bytes: Buffer): void {
   const { changes, entries, seen } = mounted;
   const there = entries.get(path);
@@ -170,7 +176,7 @@ function write(mounted: Mount, path: string, from: number, bytes: Buffer): void 
   entries.set(path, { ...before, size: Math.max(before.size, to), local: { file, pieces: [{ from, to }] } });
 }
 
-/** Entries in index order: a directory, its files and links, then the directories in it. */
+/** Builds the draft with its entries in index order: a directory, its files and links, then its subdirectories. */
 function draftOf({ entries }: Mount): Draft {
   const keyOf = ({ kind, path }: DraftEntry): string => {
     const end = path.lastIndexOf("/");
@@ -240,12 +246,12 @@ async function commitDraft(
   return { end, reports, said };
 }
 
-/** Bytes that the client has sent. */
+/** Returns the total number of bytes that the client uploaded. */
 function sentBytes(reports: readonly Report[]): number {
   return reports.reduce((sum, report) => (report.type === "finished" ? sum + report.bytes : sum), 0);
 }
 
-test("one more byte at the end of a large file: one block is read, and little more is sent", async () => {
+test("reads one block and uploads little more after one byte is appended to a large file", async () => {
   await upload();
   const mounted = await mount();
   write(mounted, "/large", LARGE_BYTES, Buffer.from("x"));
@@ -256,12 +262,12 @@ test("one more byte at the end of a large file: one block is read, and little mo
   expect(sentBytes(reports)).toBeLessThan(3 * 32_768);
 });
 
-test("files are written, shortened, lengthened, renamed and removed: servers have what the user sees", async () => {
+test("uploads written, truncated, extended and renamed files so that the servers match the mount", async () => {
   await upload();
   const mounted = await mount();
   const { seen, entries } = mounted;
   write(mounted, "/large", 1_000_000, randomBytes(200_000));
-  write(mounted, "/new", 70_000, randomBytes(40_000)); // nothing in front of it was ever written
+  write(mounted, "/new", 70_000, randomBytes(40_000)); // The file starts with a hole.
   write(mounted, "/folder/whole", 0, randomBytes(100_000));
   const moved = fileAt(mounted, "/folder/inner/moved");
   entries.delete("/folder/inner/moved");
@@ -270,7 +276,7 @@ test("files are written, shortened, lengthened, renamed and removed: servers hav
   truncateSync(`${seen}/shorter`, 50_000);
   chmodSync(`${seen}/shorter`, 0o755);
   const small = fileAt(mounted, "/folder/small");
-  // It was shortened to three bytes, and is longer now.
+  // This file was truncated to three bytes and then extended.
   entries.set("/folder/small", { ...small, size: 200_000, base: { entry: small.base?.entry ?? 0, size: 3 } });
   truncateSync(`${seen}/folder/small`, 3);
   truncateSync(`${seen}/folder/small`, 200_000);
@@ -282,16 +288,16 @@ test("files are written, shortened, lengthened, renamed and removed: servers hav
   expect(end, said.join("\n")).toMatchObject({ kind: "made", status: 0 });
   await allHave(seen);
   expect(sentBytes(reports)).toBeLessThan(3 * 600_000);
-  // The answer of the first commit was lost: the same changes are there already.
+  // Repeat the commit as if its response had been lost. The servers already have these changes.
   expect(await commit(mounted)).toMatchObject({ end: { kind: "made" } });
   await allHave(seen);
 });
 
-test("after another upload the changes are kept, and a redo puts them on top of it", async () => {
+test("keeps the changes when another upload came first, and reapplies them with --redo", async () => {
   await upload();
   const mounted = await mount();
   write(mounted, "/large", 5, Buffer.from("changed"));
-  // Renamed here, and removed there: no server has its blocks any more.
+  // This mount renames a file that the other upload removes, so no server has its blocks any more.
   const moved = fileAt(mounted, "/folder/inner/moved");
   mounted.entries.delete("/folder/inner/moved");
   mounted.entries.set("/mine", { ...moved, path: "/mine" as ByteString });
@@ -313,7 +319,7 @@ test("after another upload the changes are kept, and a redo puts them on top of 
   await allHave(mounted.seen);
 });
 
-test("two mounts change different files at the same time: the servers get both changes", async () => {
+test("merges concurrent commits from two mounts that changed different files", async () => {
   await upload();
   const [one, other] = [await mount(), await mount()];
   write(one, "/large", 5, Buffer.from("changed"));
@@ -324,7 +330,7 @@ test("two mounts change different files at the same time: the servers get both c
   await allHave(one.seen);
 });
 
-test("two uploads change the same file: the second one is refused with its name, and nothing is changed", async () => {
+test("reports a conflict and uploads nothing when another upload changed the same file", async () => {
   await upload();
   const mounted = await mount();
   write(mounted, "/folder/small", 0, Buffer.from("mine"));
@@ -338,7 +344,7 @@ test("two uploads change the same file: the second one is refused with its name,
   await allHave(theirs);
 });
 
-test("without a change nothing is uploaded, also if a file was written as it was", async () => {
+test("uploads nothing when a file was rewritten with identical content", async () => {
   await upload();
   const mounted = await mount();
   write(mounted, "/folder/small", 0, Buffer.from("small"));
@@ -347,7 +353,7 @@ test("without a change nothing is uploaded, also if a file was written as it was
   expect(reports).toEqual([]);
 });
 
-test("when no server has the version any more that a changed file needs, the changes are kept", async () => {
+test("keeps the changes when the base version of a changed file is no longer on any server", async () => {
   await upload();
   const mounted = await mount();
   write(mounted, "/large", 5, Buffer.from("changed"));
@@ -359,7 +365,7 @@ test("when no server has the version any more that a changed file needs, the cha
   expect(said).toEqual([expect.stringMatching(/^gone: .*your changes are kept in/)]);
 });
 
-test("on a full disk nothing is uploaded, and the changes are kept", async () => {
+test("keeps the changes and uploads nothing when the local disk is full", async () => {
   await upload();
   const mounted = await mount();
   write(mounted, "/large", 5, Buffer.from("changed"));
@@ -369,7 +375,7 @@ test("on a full disk nothing is uploaded, and the changes are kept", async () =>
   expect(said).toEqual([expect.stringMatching(/^local_disk: .*ENOSPC.*your changes are kept in/)]);
 });
 
-/** Writes all that a mounted directory shows. */
+/** Recursively copies the contents of a mounted tree to the directory `to`. */
 async function copyOut(from: FileSystem, ino: number, to: string): Promise<void> {
   mkdirSync(to, { recursive: true });
   for (const { name, attributes } of from.list(ino)) {
@@ -383,7 +389,7 @@ async function copyOut(from: FileSystem, ino: number, to: string): Promise<void>
   }
 }
 
-test("what is changed in a mounted directory is what `get` gives after the commit", async () => {
+test("`get` returns exactly the mounted tree after its changes are committed", async () => {
   await upload();
   const open = async (): Promise<Version> => {
     const opened = await openVersion(PATH, firstServer(), NO_TRUST);

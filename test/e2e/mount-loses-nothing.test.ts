@@ -1,4 +1,7 @@
-/** What people do to a mounted directory without a thought of the servers: each ends without a loss there, or here. */
+/**
+ * Checks that ordinary use of a writable mount, including interruptions and full disks, loses no data locally or on the
+ * servers.
+ */
 import { execFileSync } from "node:child_process";
 import {
   chmodSync,
@@ -27,11 +30,11 @@ import { Rig } from "../rig/rig.ts";
 const isRoot = process.geteuid?.() === 0;
 const canMount = existsSync("/dev/fuse") && isRoot;
 
-describe.runIf(canMount)("a mounted directory that is changed", () => {
+describe.runIf(canMount)("writable mount", () => {
   let rig: Rig;
   let mounts: Mounts;
   let nth = 0;
-  /** A mount of its own for each test. */
+  /** Name of the mount point, which is different for each test. */
   let own: string;
   const at = (path = ""): string => mounts.at(own, path);
   const served = (path: string, server = 1): string => `${rig.rootOf(server)}/current${path}`;
@@ -74,11 +77,11 @@ describe.runIf(canMount)("a mounted directory that is changed", () => {
   test.each([
     ["all files", (path: string) => readdirSync(path), ""],
     [
-      "all but hidden ones",
+      "all files except hidden ones",
       (path: string) => readdirSync(path).filter((name) => !name.startsWith(".")),
       "1 hidden",
     ],
-  ])("a directory without files does not empty the servers: %s", async (_, removed, left) => {
+  ])("refuses to commit without --allow-empty after deleting %s", async (_, removed, left) => {
     await upload({ a: "1", "b/c": "2", ".htaccess": "3" });
     await mounts.mount(own, "--write");
     for (const name of removed(at())) rmSync(at(`/${name}`), { recursive: true });
@@ -87,15 +90,15 @@ describe.runIf(canMount)("a mounted directory that is changed", () => {
     expect(refused.stderr).toContain("--allow-empty");
     expect(refused.stderr).toContain(left);
     execFileSync("umount", [at()]);
-    await until("the upload has given up", async () =>
+    await until("the upload is refused", async () =>
       (await mounts.listed()).some(({ reason }) => reason === "source_empty"),
     );
     expect(textOf(served("/b/c"))).toBe("2");
     await ends("commit", "--allow-empty");
-    await until("the servers have it", () => !existsSync(served("/b/c", 2)));
+    await until("the servers have the change", () => !existsSync(served("/b/c", 2)));
   });
 
-  test("a commit goes on from one that was interrupted after it arrived", async () => {
+  test("commits further changes after a commit that was interrupted but had reached the servers", async () => {
     await upload({ "rates.json": "1\n", other: "1\n" });
     await mounts.mount(own, "--write");
     writeFileSync(at("/rates.json"), "2\n");
@@ -104,20 +107,22 @@ describe.runIf(canMount)("a mounted directory that is changed", () => {
     let said = "";
     command.stdout?.on("data", (text: Buffer) => (said += text.toString()));
     const ended = endOf(command);
-    await until("it is safe", () => said.includes("safe to disconnect"));
+    await until("the client reports that it is safe to disconnect", () =>
+      said.includes("safe to disconnect"),
+    );
     command.kill("SIGINT");
     await ended;
     process.kill(rig.pidOf(2), "SIGCONT");
-    await until("it arrives", () => textOf(served("/rates.json")) === "2\n");
+    await until("the server has the change", () => textOf(served("/rates.json")) === "2\n");
     writeFileSync(at("/rates.json"), "3\n");
     expect(await ends("status")).toContain("interrupted");
     await ends("commit");
-    await until("both servers have it", () => textOf(served("/rates.json", 2)) === "3\n");
+    await until("both servers have the change", () => textOf(served("/rates.json", 2)) === "3\n");
     expect(await ends("status")).toContain("no changes");
     await ends("end");
   });
 
-  test("a full disk of changes refuses programs, and no commit", async () => {
+  test("returns ENOSPC to writers when the local disk is full, but can still commit", async () => {
     await upload({ "rates.json": "1\n" });
     const disk = rig.path("small-disk");
     mkdirSync(disk);
@@ -135,7 +140,7 @@ describe.runIf(canMount)("a mounted directory that is changed", () => {
       rmSync(at("/large"));
       writeFileSync(at("/rates.json"), "3\n");
       await run("mount", "commit", at());
-      await until("the servers have it", () => textOf(served("/rates.json", 2)) === "3\n");
+      await until("the servers have the change", () => textOf(served("/rates.json", 2)) === "3\n");
       expect(() => writeFileSync(at("/large"), Buffer.alloc(10_000_000, "x"))).toThrow("ENOSPC");
       await run("mount", "discard", at());
       expect(readdirSync(at())).toEqual(["rates.json"]);
@@ -146,7 +151,7 @@ describe.runIf(canMount)("a mounted directory that is changed", () => {
     }
   });
 
-  test("after a redo a file has the text of the servers, also one that was written again as it was", async () => {
+  test("after --redo, shows the servers' newer content for a file that was only rewritten unchanged", async () => {
     await upload({ "rates.json": '{"EUR": 1.08}\n', log: "1\n" });
     await mounts.mount(own, "--write");
     writeFileSync(at("/rates.json"), textOf(at("/rates.json")));
@@ -159,14 +164,14 @@ describe.runIf(canMount)("a mounted directory that is changed", () => {
     await ends("end");
   });
 
-  test("a program with an open file that another upload has replaced gets an error when it writes", async () => {
+  test("returns ESTALE for a write to an open file that another upload has replaced", async () => {
     await upload({ log: "1\n", x: "1\n" });
     await mounts.mount(own, "--write");
     const log = openSync(at("/log"), "a");
     await upload({ log: "1 rotated\n", x: "1\n" });
     writeFileSync(at("/x"), "2\n");
     await ends("commit", "--redo");
-    const stale = expect.objectContaining({ errno: -constants.errno.ESTALE }); // Node has no name for it
+    const stale = expect.objectContaining({ errno: -constants.errno.ESTALE }); // Node has no error code for ESTALE.
     expect(() => {
       writeSync(log, "order 4711 paid\n");
       fsyncSync(log);
@@ -176,7 +181,7 @@ describe.runIf(canMount)("a mounted directory that is changed", () => {
     await ends("end");
   });
 
-  test("files have the times of the servers, and those of changes in later mounts", async () => {
+  test("shows the servers' modification times, and preserves the times of local changes across mounts", async () => {
     await upload({ old: "1\n", new: "1\n" });
     const file = rig.path("newer");
     writeFileSync(file, "2\n");
@@ -197,7 +202,7 @@ describe.runIf(canMount)("a mounted directory that is changed", () => {
     await ends("end");
   });
 
-  test("a private file is private here, and `commit` warns of it", async () => {
+  test("keeps a file's private mode until the commit, which warns that the file becomes readable", async () => {
     await upload({ a: "1\n" });
     await mounts.mount(own, "--write", "--allow-other");
     writeFileSync(at("/id"), "secret\n", { mode: 0o600 });
@@ -210,7 +215,7 @@ describe.runIf(canMount)("a mounted directory that is changed", () => {
     await ends("end");
   });
 
-  test("hard links are one file until the commit, and two on the servers", async () => {
+  test("shares content between hard links until the commit, which stores them as separate files", async () => {
     await upload({ a: "1\n" });
     await mounts.mount(own, "--write");
     linkSync(at("/a"), at("/b"));
@@ -224,7 +229,7 @@ describe.runIf(canMount)("a mounted directory that is changed", () => {
     expect(textOf(served("/a"))).toBe("both\n");
   });
 
-  test("a signal, a system that stops and --commit-only keep the changes here", async () => {
+  test("keeps changes local after SIGTERM, during a system shutdown and with --commit-only", async () => {
     await upload({ a: "1\n" });
     const why = async (): Promise<unknown> =>
       (await mounts.listed()).find(({ directory, mounted }) => directory === at() && mounted === false)?.[
@@ -233,7 +238,7 @@ describe.runIf(canMount)("a mounted directory that is changed", () => {
     await mounts.mount(own, "--write");
     writeFileSync(at("/a"), "half a text");
     process.kill(await mounts.pidOf(own), "SIGTERM");
-    await until("it has ended", async () => (await why()) === "stopped");
+    await until("the mount has stopped", async () => (await why()) === "stopped");
 
     const programs = rig.path(`programs${own}`);
     mkdirSync(programs);
@@ -243,7 +248,7 @@ describe.runIf(canMount)("a mounted directory that is changed", () => {
     expect(begun.status, begun.stderr).toBe(0);
     expect(textOf(at("/a"))).toBe("half a text");
     execFileSync("umount", [at()]);
-    await until("it has ended", async () => (await why()) === "stopped");
+    await until("the mount has stopped", async () => (await why()) === "stopped");
 
     await mounts.mount(own, "--write", "--commit-only");
     await ends("end");
@@ -251,10 +256,10 @@ describe.runIf(canMount)("a mounted directory that is changed", () => {
     expect(textOf(served("/a"))).toBe("1\n");
     await ends("commit");
     expect(await isListed()).toBe(false);
-    await until("the servers have it", () => textOf(served("/a")) === "half a text");
+    await until("the servers have the change", () => textOf(served("/a")) === "half a text");
   });
 
-  test("without a network a draft opens, and what was committed here can be read", async () => {
+  test("reopens a mount offline with its uncommitted changes and its previously committed files", async () => {
     await upload({ a: "1\n" });
     await mounts.mount(own, "--write");
     const large = Buffer.alloc(1_000_000, "large");
@@ -269,10 +274,10 @@ describe.runIf(canMount)("a mounted directory that is changed", () => {
     expect(readFileSync(at("/large")).equals(large)).toBe(true);
     await Promise.all([1, 2].map((server) => rig.start(server)));
     await ends("end");
-    await until("the servers have it", () => textOf(served("/a")) === "draft\n");
+    await until("the servers have the change", () => textOf(served("/a")) === "draft\n");
   });
 
-  test("after a commit other servers answer than the one that was named", async () => {
+  test("fails over to another server when the entry server dies after a commit", async () => {
     await upload({ a: "1\n", b: "2\n" });
     const words = rig.signed(
       "mount",
@@ -288,7 +293,7 @@ describe.runIf(canMount)("a mounted directory that is changed", () => {
     expect(begun.status, begun.stderr).toBe(0);
     writeFileSync(at("/a"), "mine\n");
     await ends("commit");
-    await until("both servers have it", () => textOf(served("/a", 2)) === "mine\n");
+    await until("both servers have the change", () => textOf(served("/a", 2)) === "mine\n");
     await rig.stop(1, "SIGKILL");
     expect(textOf(at("/b"))).toBe("2\n");
     writeFileSync(at("/a"), "more\n");
@@ -298,7 +303,7 @@ describe.runIf(canMount)("a mounted directory that is changed", () => {
     await ends("end");
   });
 
-  test("the end of a mount that was begun with --redo puts the changes on top of others, too", async () => {
+  test("mount end reapplies the changes on top of another upload when the mount was started with --redo", async () => {
     await upload({ a: "1\n", b: "2\n" });
     await mounts.mount(own, "--write", "--redo");
     writeFileSync(at("/a"), "mine\n");
@@ -308,7 +313,7 @@ describe.runIf(canMount)("a mounted directory that is changed", () => {
     expect(textOf(served("/b"))).toBe("theirs\n");
   });
 
-  test("two ends of one mount both wait until its changes are uploaded", async () => {
+  test("two concurrent mount end commands both wait until the changes are uploaded", async () => {
     await upload({ a: "1\n" });
     await mounts.mount(own, "--write");
     writeFileSync(at("/a"), "2\n");

@@ -1,4 +1,4 @@
-/** A command of a mount that an unmount, a signal, a restart or a missing server overtakes. */
+/** Tests mount commands that race with an unmount, a signal, a restart of the mount, or an unavailable server. */
 import { execFileSync } from "node:child_process";
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "vitest";
@@ -13,23 +13,23 @@ import { plant, Rig } from "../rig/rig.ts";
 const canMount = existsSync("/dev/fuse") && process.geteuid?.() === 0;
 const SERVERS = [1, 2, 3];
 
-describe.runIf(canMount)("a mount with a change", () => {
+describe.runIf(canMount)("mount with an uncommitted change", () => {
   let rig: Rig;
   let mounts: Mounts;
   let nth = 0;
-  /** Each test has a path and a mount of its own. */
+  /** Name of the virtual path and of the mount point, which is different for each test. */
   let own: string;
   let folder: string;
   const at = (path = ""): string => mounts.at(own, path);
   const textAt = (server: number): string => readFileSync(`${rig.rootOf(server)}/${own}/a`, "utf8");
   const allHave = (text: string): Promise<void> =>
     until(`all servers have ${text}`, () => SERVERS.every((each) => textAt(each) === text));
-  const hasBegun = (): Promise<void> => until("the upload has begun", () => existsSync(`${folder}/sent`));
+  const hasBegun = (): Promise<void> => until("the upload has started", () => existsSync(`${folder}/sent`));
 
   beforeAll(async () => {
     await build();
     rig = await Rig.create("127.0.234");
-    // A version names the servers that refuse it by files such as `not-server-2`.
+    // A version that contains a file such as `not-server-2` is rejected by that server's check hook.
     const check = rig.script(`! [ -e "not-$(echo "$CIRUELA_DIR" | grep -o 'server-[0-9]')" ]`);
     for (const server of SERVERS) {
       rig.configure(server, SERVERS);
@@ -67,7 +67,7 @@ describe.runIf(canMount)("a mount with a change", () => {
   async function uploadOther(files: Record<string, string>): Promise<void> {
     const source = plant(rig.path(`${own}-other`), { a: "old", ...files });
     await rig.sync("--replace", `${source}:/site/${own}`, rig.addressOf(2));
-    await until("two servers have it", () =>
+    await until("two servers have the other upload", () =>
       [2, 3].every((each) => existsSync(`${rig.rootOf(each)}/${own}/other`)),
     );
   }
@@ -78,38 +78,44 @@ describe.runIf(canMount)("a mount with a change", () => {
     return stderr;
   }
 
-  test.each(["commit", "end"])("an unmount leaves the upload to the `%s` that has begun it", async (verb) => {
-    let said = Promise.resolve("");
-    await whileFrozen(async () => {
-      said = succeeds(verb);
-      await hasBegun();
-      execFileSync("umount", ["-l", at()]);
-      await until("the mount has gone", () => !existsSync(`${folder}/control`));
-    });
-    expect(await said).not.toContain("warning");
-    await until("nothing is left", () => !existsSync(folder));
-    await allHave("new");
-  });
+  test.each(["commit", "end"])(
+    "`mount %s` finishes its upload even if the directory is unmounted meanwhile",
+    async (verb) => {
+      let said = Promise.resolve("");
+      await whileFrozen(async () => {
+        said = succeeds(verb);
+        await hasBegun();
+        execFileSync("umount", ["-l", at()]);
+        await until("the mount has gone", () => !existsSync(`${folder}/control`));
+      });
+      expect(await said).not.toContain("warning");
+      await until("the state directory is deleted", () => !existsSync(folder));
+      await allHave("new");
+    },
+  );
 
-  test.each(["commit", "end"])("a mount that is killed during `%s` begins again after it", async (verb) => {
-    const pid = await mounts.pidOf(own);
-    let said = Promise.resolve("");
-    await whileFrozen(async () => {
-      said = succeeds(verb);
-      await hasBegun();
-      process.kill(pid, "SIGKILL");
-      await until("the mount has gone", () => !mounts.isMounted(own));
-      expect(openLock(folder).isLocked()).toBe(true);
-    });
-    await Promise.all([said, mounts.mount(own, "--write")]);
-    expect(readFileSync(at("/a"), "utf8")).toBe("new");
-    expect(await succeeds("status")).toContain("has no changes");
-    await allHave("new");
-  });
+  test.each(["commit", "end"])(
+    "a mount that is killed during `mount %s` can be mounted again once that command finishes",
+    async (verb) => {
+      const pid = await mounts.pidOf(own);
+      let said = Promise.resolve("");
+      await whileFrozen(async () => {
+        said = succeeds(verb);
+        await hasBegun();
+        process.kill(pid, "SIGKILL");
+        await until("the mount has gone", () => !mounts.isMounted(own));
+        expect(openLock(folder).isLocked()).toBe(true);
+      });
+      await Promise.all([said, mounts.mount(own, "--write")]);
+      expect(readFileSync(at("/a"), "utf8")).toBe("new");
+      expect(await succeeds("status")).toContain("has no changes");
+      await allHave("new");
+    },
+  );
 
-  test("Ctrl-C stops a discard that waits for the servers", async () => {
+  test("Ctrl-C cancels a discard that is waiting for the servers", async () => {
     const talk = await talkTo(folder);
-    // A hold that is given back at once tells whether another command has its turn.
+    // Detect whether another command is running by taking the mount's hold and releasing it immediately.
     const isBusy = async (): Promise<boolean> => {
       const other = await talkTo(folder);
       const reply = await other?.ask({ ask: "hold" });
@@ -119,7 +125,7 @@ describe.runIf(canMount)("a mount with a change", () => {
     };
     await whileFrozen(async () => {
       void talk?.ask({ ask: "discard" });
-      await until("the discard has begun", isBusy);
+      await until("the discard has started", isBusy);
       expect((await mounts.later("discard", own)).status).toBe(SYSEXIT.again);
       talk?.close();
       await talk?.closed;
@@ -128,21 +134,23 @@ describe.runIf(canMount)("a mount with a change", () => {
     expect(readFileSync(at("/a"), "utf8")).toBe("new");
   });
 
-  test("a discard after an interrupted commit warns that the upload may arrive", async () => {
+  test("discard warns that the upload of an interrupted commit may still be activated", async () => {
     await whileFrozen(async () => {
       const command = rig.spawnClient(["mount", "commit", at()]);
       const ended = endOf(command);
-      await until("an image was noted", async () => (await succeeds("status")).includes("interrupted"));
+      await until("the pending upload is recorded", async () =>
+        (await succeeds("status")).includes("interrupted"),
+      );
       command.kill("SIGINT");
       await ended;
     });
     expect(await succeeds("discard")).toContain("the servers may still activate it");
   });
 
-  test("a redo applies changes that one server alone had before another upload", async () => {
+  test("--redo reapplies changes that had reached only one server before another upload replaced them", async () => {
     for (const name of ["/not-server-2", "/not-server-3"]) writeFileSync(at(name), "");
     expect((await mounts.later("commit", own)).status).toBe(SYSEXIT.refused);
-    await until("one server has it", () => textAt(1) === "new");
+    await until("one server has the change", () => textAt(1) === "new");
     await uploadOther({ other: "" });
     await allHave("old");
     for (const name of ["/not-server-2", "/not-server-3"]) rmSync(at(name));
@@ -151,25 +159,25 @@ describe.runIf(canMount)("a mount with a change", () => {
     expect(existsSync(at("/other"))).toBe(true);
   });
 
-  test("a commit does not undo a newer version through a server that is behind", async () => {
+  test("does not overwrite a newer version when committing through an outdated server", async () => {
     await uploadOther({ other: "", "not-server-1": "" });
     const { status, stderr } = await mounts.later("commit", own);
     expect(status, stderr).toBe(SYSEXIT.again);
     expect(SERVERS.map(textAt)).toEqual(["old", "old", "old"]);
   });
 
-  test("changes that one of three servers has are not uploaded yet", async () => {
+  test("does not treat changes as uploaded while only one of three servers has them", async () => {
     for (const server of [2, 3]) await rig.stop(server);
     const first = rig.spawnClient(["mount", "commit", at()]);
     const interrupted = endOf(first);
-    await until("one server has it", () => textAt(1) === "new");
+    await until("one server has the change", () => textAt(1) === "new");
     first.kill("SIGINT");
     await interrupted;
     const second = rig.spawnClient(["mount", "commit", at()]);
     const ended = endOf(second);
     let said = "";
     second.stderr?.on("data", (text: Buffer) => (said += text.toString()));
-    await until("the command has looked at the servers", () =>
+    await until("the command has queried the servers", () =>
       /half of the servers|nothing was uploaded/.test(said),
     );
     expect(said).toContain("fewer than half");

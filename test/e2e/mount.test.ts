@@ -1,4 +1,6 @@
-/** A directory of real servers as a file system of Linux: read, changed, uploaded, and what is left when things go wrong. */
+/**
+ * Mounts a directory of real servers through FUSE, and tests reading, writing, committing and recovery from failures.
+ */
 import { randomBytes } from "node:crypto";
 import { execFileSync, spawn } from "node:child_process";
 import {
@@ -31,10 +33,12 @@ import { Mounts } from "../rig/mounts.ts";
 import { Rig } from "../rig/rig.ts";
 
 const isRoot = process.geteuid?.() === 0;
-/** Other machines cannot mount: there the messages say so, which `test/system/mount.system.ts` shows. */
+/**
+ * Mounting needs FUSE and root. `test/system/mount.system.ts` tests the error messages on machines that cannot mount.
+ */
 const canMount = existsSync("/dev/fuse") && isRoot;
 
-describe.runIf(canMount)("a mounted directory", () => {
+describe.runIf(canMount)("ciruela mount", () => {
   let rig: Rig;
   const large = randomBytes(700_000);
   let mounts: Mounts;
@@ -65,7 +69,7 @@ describe.runIf(canMount)("a mounted directory", () => {
     expect(sent.status, sent.stderr).toBe(0);
   }
 
-  test("shows what was uploaded, and changes nothing", async () => {
+  test("a read-only mount shows the uploaded tree and rejects writes", async () => {
     await upload();
     await mounts.mount("read");
     expect(readTree(at("read"))).toEqual(readTree(at("source")));
@@ -80,10 +84,10 @@ describe.runIf(canMount)("a mounted directory", () => {
     ]);
     execFileSync("umount", [at("read")]);
     expect(mounts.isMounted("read")).toBe(false);
-    await until("nothing is left of it", async () => (await mounts.listed()).length === 0);
+    await until("the mount is no longer listed", async () => (await mounts.listed()).length === 0);
   });
 
-  test("changes of two mounts both arrive; of the same file the second is refused, and its text stays", async () => {
+  test("merges changes to different files from two mounts, and keeps a conflicting change local", async () => {
     await upload();
     await Promise.all([mounts.mount("a", "--write"), mounts.mount("b", "--write")]);
     writeFileSync(at("a", "/one"), "changed by a\n");
@@ -97,7 +101,7 @@ describe.runIf(canMount)("a mounted directory", () => {
     expect(late.stderr).toContain("--redo");
     expect((await mounts.later("commit", "b", "--redo")).status).toBe(0);
     await until(
-      "both servers have it",
+      "both servers have the changes",
       () => existsSync(served(2, "/inner/run")) && existsSync(served(1, "/inner/run")),
     );
     for (const server of [1, 2]) {
@@ -117,7 +121,10 @@ describe.runIf(canMount)("a mounted directory", () => {
     expect(refused.status, refused.stderr).toBe(SYSEXIT.data);
     expect(refused.stderr).toContain('"/one"');
     expect(readFileSync(at("a", "/one"), "utf8")).toBe("text of a\n");
-    await until("the text of b", () => readFileSync(served(1, "/one"), "utf8") === "changed by b\n");
+    await until(
+      "the server has the change from mount b",
+      () => readFileSync(served(1, "/one"), "utf8") === "changed by b\n",
+    );
     expect((await mounts.later("discard", "a")).status).toBe(0);
     expect(readFileSync(at("a", "/one"), "utf8")).toBe("changed by b\n");
     for (const name of ["a", "b"]) expect((await mounts.later("end", name)).status).toBe(0);
@@ -125,7 +132,7 @@ describe.runIf(canMount)("a mounted directory", () => {
     expect(await mounts.listed()).toEqual([]);
   });
 
-  test("a killed process leaves no dead mount, and its changes are there again", async () => {
+  test("unmounts when the mount process is killed, and restores its changes on the next mount", async () => {
     await upload();
     await mounts.mount("killed", "--write");
     writeFileSync(at("killed", "/one"), "kept\n");
@@ -139,12 +146,12 @@ describe.runIf(canMount)("a mounted directory", () => {
     expect(plain.stderr).toContain("ciruela mount commit");
     await mounts.mount("killed", "--write");
     expect(readFileSync(at("killed", "/one"), "utf8")).toBe("kept\n");
-    execFileSync("umount", [at("killed")]); // which uploads
+    execFileSync("umount", [at("killed")]); // Unmounting uploads the changes.
     await until("the change has arrived", () => readFileSync(served(2, "/one"), "utf8") === "kept\n");
-    await until("nothing is left", async () => (await mounts.listed()).length === 0);
+    await until("the mount is no longer listed", async () => (await mounts.listed()).length === 0);
   });
 
-  test("changes that were left without a mount are uploaded without one", async () => {
+  test("commits the changes of a killed mount without mounting again", async () => {
     await upload();
     await mounts.mount("left", "--write");
     writeFileSync(at("left", "/two"), "late\n");
@@ -155,7 +162,7 @@ describe.runIf(canMount)("a mounted directory", () => {
     expect((await mounts.later("commit", "left")).status).toBe(SYSEXIT.noInput);
   });
 
-  test("one command at a time uploads changes, and programs that change more wait for it", async () => {
+  test("rejects a second commit and blocks writers while a commit is in progress", async () => {
     await upload();
     await mounts.mount("held", "--write");
     writeFileSync(at("held", "/one"), "first\n");
@@ -169,18 +176,21 @@ describe.runIf(canMount)("a mounted directory", () => {
     talk?.close();
     await writing;
     expect((await mounts.later("end", "held")).status).toBe(0);
-    await until("both have arrived", () => readFileSync(served(1, "/two"), "utf8") === "second\n");
+    await until("the server has both changes", () => readFileSync(served(1, "/two"), "utf8") === "second\n");
   });
 
-  test("a mount that follows shows a newer version to programs that open a file then", async () => {
+  test("--follow shows a new version to files opened after its upload", async () => {
     await upload();
     await mounts.mount("follow", "--follow");
     expect(readFileSync(at("follow", "/one"), "utf8")).toBe("1\n");
     writeFileSync(at("source", "/one"), "newer\n");
     const sent = await rig.sync("--replace", `${at("source")}:/site/current`, rig.addressOf(2));
     expect(sent.status, sent.stderr).toBe(0);
-    await until("it is shown", () => readFileSync(at("follow", "/one"), "utf8") === "newer\n");
-    // Servers have given away the old blocks before the mount has the new version.
+    await until(
+      "the mount shows the new version",
+      () => readFileSync(at("follow", "/one"), "utf8") === "newer\n",
+    );
+    // In these rounds the servers drop the old blocks before the mount switches to the new version.
     for (let time = 1; time <= 4; time++) {
       writeFileSync(at("source", "/two"), `${time}\n`);
       const again = await rig.sync(
@@ -191,15 +201,18 @@ describe.runIf(canMount)("a mounted directory", () => {
         rig.addressOf(1),
       );
       expect(again.status, again.stderr).toBe(0);
-      // On a busy machine it may be some versions behind, but it can always be read.
+      // On a busy machine the mount may lag by a few versions, but the read must always succeed.
       const shown = Number(readFileSync(at("follow", "/two"), "utf8"));
       expect(shown).toBeLessThanOrEqual(Math.max(2, time));
     }
-    await until("the last one is shown", () => readFileSync(at("follow", "/two"), "utf8") === "4\n");
+    await until(
+      "the mount shows the last version",
+      () => readFileSync(at("follow", "/two"), "utf8") === "4\n",
+    );
     expect((await mounts.later("end", "follow")).status).toBe(0);
   });
 
-  test("servers that fail before they give the new version leave the changes there, and programs go on", async () => {
+  test("keeps the changes and unblocks writers when the servers die before the mount switches to the new version", async () => {
     await upload();
     await mounts.mount("unsettled", "--write");
     writeFileSync(at("unsettled", "/one"), "first\n");
@@ -213,11 +226,11 @@ describe.runIf(canMount)("a mounted directory", () => {
     await writeFile(at("unsettled", "/two"), "second\n");
     await Promise.all([1, 2].map((server) => rig.start(server)));
     expect((await mounts.later("end", "unsettled")).status).toBe(0);
-    await until("both have arrived", () => readFileSync(served(1, "/two"), "utf8") === "second\n");
+    await until("the server has both changes", () => readFileSync(served(1, "/two"), "utf8") === "second\n");
     expect(readFileSync(served(1, "/one"), "utf8")).toBe("first\n");
   });
 
-  test("more bytes than an image can hold are refused by name, and stay", async () => {
+  test("refuses to commit changes that exceed the maximum image size, and explains why", async () => {
     await upload();
     await mounts.mount("huge", "--write");
     expect(() => truncateSync(at("huge", "/one"), 2 ** 45)).toThrow("EFBIG");
@@ -229,18 +242,18 @@ describe.runIf(canMount)("a mounted directory", () => {
     expect((await mounts.later("end", "huge")).status).toBe(0);
   });
 
-  test("a link and its target name the same mount", async () => {
+  test("treats a symlink and its target as the same mount point", async () => {
     await upload();
     symlinkSync("behind-link", at("link"));
     await mounts.mount("link");
     expect(readFileSync(at("behind-link", "/one"), "utf8")).toBe("1\n");
     const refused = await mounts.later("discard", "link");
-    expect(refused.status, refused.stderr).toBe(SYSEXIT.usage); // it is read-only, and goes on with its version
+    expect(refused.status, refused.stderr).toBe(SYSEXIT.usage); // A read-only mount has no changes to discard.
     expect((await mounts.later("end", "behind-link")).status).toBe(0);
     expect(readdirSync(at("link"))).toEqual([]);
   });
 
-  test("a place that takes no directory is refused", async () => {
+  test("rejects a mount point that cannot be created", async () => {
     await upload();
     const refused = await rig.client([
       "mount",
@@ -253,7 +266,7 @@ describe.runIf(canMount)("a mounted directory", () => {
     expect(refused.stderr).toContain('"/proc/ciruela/inner" cannot be used (ENOENT)');
   });
 
-  test("a mount ends while a program has a file open", async () => {
+  test("mount end succeeds while a process still has a file open", async () => {
     await upload();
     await mounts.mount("open", "--write");
     const file = openSync(at("open", "/two"), "r");
@@ -264,7 +277,7 @@ describe.runIf(canMount)("a mounted directory", () => {
     closeSync(file);
   });
 
-  test("a command after an unmount waits until its changes are uploaded", async () => {
+  test("mount commit and mount end wait for the upload that an earlier unmount started", async () => {
     await upload();
     for (const verb of ["commit", "end"]) {
       await mounts.mount("late", "--write");
@@ -274,24 +287,27 @@ describe.runIf(canMount)("a mounted directory", () => {
       );
       writeFileSync(at("late", "/one"), `${verb}\n`);
       execFileSync("umount", [at("late")]);
-      await until("it listens no more", () => !existsSync(`${folder}/control`));
+      await until("the control socket is gone", () => !existsSync(`${folder}/control`));
       process.kill(pid, "SIGSTOP");
       const command = rig.spawnClient(["mount", verb, at("late")]);
       const ended = endOf(command);
       let said = "";
       command.stderr?.on("data", (text: Buffer) => (said += text.toString()));
       try {
-        await until("it waits", () => said.includes("waiting for the changes"));
+        await until("the command is waiting", () => said.includes("waiting for the changes"));
       } finally {
         process.kill(pid, "SIGCONT");
       }
       expect((await ended).status, said).toBe(0);
-      await until("they have arrived", () => readFileSync(served(1, "/one"), "utf8") === `${verb}\n`);
+      await until(
+        "the server has the changes",
+        () => readFileSync(served(1, "/one"), "utf8") === `${verb}\n`,
+      );
       expect(await mounts.listed()).toEqual([]);
     }
   });
 
-  test("a command that the unmount overtakes waits for the upload, too", async () => {
+  test("mount commit waits for the upload when it races with an unmount", async () => {
     await upload();
     for (let time = 0; time < 5; time++) {
       await mounts.mount("raced", "--write");
@@ -300,13 +316,16 @@ describe.runIf(canMount)("a mounted directory", () => {
       await pause(time * 100);
       execFileSync("umount", ["-l", at("raced")]);
       const { status, stderr } = await ended;
-      expect([SYSEXIT.ok, SYSEXIT.noInput], stderr).toContain(status); // or the upload had ended before
-      await until("nothing is left", async () => (await mounts.listed()).length === 0);
-      await until("they have arrived", () => readFileSync(served(1, "/one"), "utf8") === `${time}\n`);
+      expect([SYSEXIT.ok, SYSEXIT.noInput], stderr).toContain(status); // The upload may already have finished.
+      await until("the mount is no longer listed", async () => (await mounts.listed()).length === 0);
+      await until(
+        "the server has the changes",
+        () => readFileSync(served(1, "/one"), "utf8") === `${time}\n`,
+      );
     }
   });
 
-  test("changes that the disk has damaged stay until they are dropped", async () => {
+  test("keeps changes whose state files are corrupted until the user discards them", async () => {
     await upload();
     for (const name of ["mount.json", "index"]) {
       await mounts.mount("damaged", "--write");
@@ -327,13 +346,13 @@ describe.runIf(canMount)("a mounted directory", () => {
     }
   });
 
-  test("a mount whose processes were all killed is taken away by its end", async () => {
+  test("mount end cleans up a mount whose processes were all killed", async () => {
     await upload();
     await mounts.mount("dead");
     const pid = await mounts.pidOf("dead");
     const guards = execFileSync("pgrep", ["-P", String(pid)], { encoding: "utf8" });
     for (const each of [...guards.trim().split("\n").map(Number), pid]) process.kill(each, "SIGKILL");
-    await until("it is dead", () => {
+    await until("the mount point is inaccessible", () => {
       try {
         readdirSync(at("dead"));
         return false;
@@ -345,7 +364,7 @@ describe.runIf(canMount)("a mounted directory", () => {
     expect(readdirSync(at("dead"))).toEqual([]);
   });
 
-  test("a command in a directory that was removed asks for the whole path", async () => {
+  test("requires an absolute path when the working directory has been deleted", async () => {
     const folder = at("removed");
     mkdirSync(folder);
     const line = rig.commandLine(["mount", "end", "site"]);
@@ -358,7 +377,7 @@ describe.runIf(canMount)("a mounted directory", () => {
     expect(stderr).toContain("absolute path");
   });
 
-  test("a folder for changes that cannot be made is named", async () => {
+  test("names XDG_STATE_HOME when the directory for local changes cannot be created", async () => {
     const words = ["mount", "-d", "/site/current", at("stateless"), rig.addressOf(1)];
     const refused = await rig.client(words, { XDG_STATE_HOME: rig.keyFile });
     expect(refused.status, refused.stderr).toBe(SYSEXIT.local);

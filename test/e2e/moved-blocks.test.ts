@@ -1,4 +1,6 @@
-/** Of content that servers have already, at whatever place of a file, nothing travels again. */
+/**
+ * Checks that servers do not download content that they already have, even if it has moved to another offset or file.
+ */
 import { linkSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
@@ -33,7 +35,7 @@ async function fetchedBy(...words: readonly string[]): Promise<number> {
   return Math.max(...(await fetched()).map((bytes, at) => bytes - (before[at] ?? 0)));
 }
 
-test("of a large file only what was inserted, by an upload and by `put-file`", async () => {
+test("sync and put-file transfer little data when bytes are inserted into or deleted from a large file", async () => {
   const old = randomBytes(1, 12 * MEGABYTE);
   const source = plant(rig.path("large"), { other: "small" });
   const file = join(source, "large");
@@ -57,10 +59,10 @@ test("of a large file only what was inserted, by an upload and by `put-file`", a
     expect(readFileSync(join(rig.rootOf(server), "large/large")).equals(shorter)).toBe(true);
 });
 
-test("of hard links the content once", async () => {
+test("transfers the content of hard-linked files only once", async () => {
   const source = plant(rig.path("links"), { other: "small" });
   writeFileSync(join(source, "f0"), randomBytes(3, MEGABYTE));
   for (let at = 1; at < 10; at++) linkSync(join(source, "f0"), join(source, `f${at}`));
   const bytes = await fetchedBy("sync", "-i", rig.keyFile, "--append", `${source}:/site/links`);
-  expect(bytes).toBe(MEGABYTE); // the small file is that of the other image
+  expect(bytes).toBe(MEGABYTE); // The servers already have the small file.
 });

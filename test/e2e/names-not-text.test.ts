@@ -1,4 +1,7 @@
-/** A file whose name is not UTF-8, in a cluster that may still have a server of 0.6.12: such a server would end at it. */
+/**
+ * Tests uploads with a file name that is not valid UTF-8. Such a name would crash a 0.6.12 server, so the client must
+ * not send it to a cluster that has one.
+ */
 import { mkdirSync, readdirSync, writeFileSync } from "node:fs";
 import { createServer, type Server } from "node:http";
 import { afterEach, beforeAll, expect, test } from "vitest";
@@ -18,7 +21,7 @@ afterEach(async () => {
   [rig, old] = [null, null];
 });
 
-/** A source with such a file. */
+/** Creates a source directory that contains a file with a Latin-1 name. */
 function source(of: Rig): string {
   const folder = of.path("source");
   mkdirSync(folder);
@@ -26,7 +29,7 @@ function source(of: Rig): string {
   return folder;
 }
 
-test("it travels between servers of ours", async () => {
+test("replicates a non-UTF-8 file name when no server runs 0.6.12", async () => {
   rig = await Rig.create("127.0.171");
   await rig.startAll(2);
   const sent = await rig.sync("--append", `${source(rig)}:/site/a`, "--confirm", "all", rig.addressOf(1));
@@ -35,7 +38,7 @@ test("it travels between servers of ours", async () => {
     expect(readdirSync(`${rig.rootOf(server)}/a`, { encoding: "buffer" })).toEqual([LATIN]);
 });
 
-test("the client sends it to no cluster that has a server of 0.6.12, and names file and server", async () => {
+test("refuses to upload a non-UTF-8 file name to a cluster with a 0.6.12 server, and names the file and the server", async () => {
   rig = await Rig.create("127.0.172");
   rig.configure(1, [1, 2]);
   const pages: string[] = [];

@@ -1,4 +1,4 @@
-/** What scripts of 0.6.12 call `upload`, and what a `sync` would do without doing it. */
+/** Tests the `upload` command, which exists for scripts written for 0.6.12, and `sync --dry-run`. */
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../adapters/built.ts";
@@ -20,7 +20,7 @@ const upload = (...words: readonly string[]) => rig.client(rig.signed("upload", 
 const target = (server: number, path: string) => `${rig.addressOf(server)}:${path}`;
 const dryRun = (...words: readonly string[]) => rig.sync("--dry-run", ...words);
 
-test("a dry run warns of a key that cannot be used, and goes on", async () => {
+test("--dry-run warns about an unusable key but still succeeds", async () => {
   const words = ["-i", rig.path("no-key"), "--replace", `${rig.configOf(1)}:/site/key`, rig.addressOf(1)];
   expect(await rig.client(["sync", "--dry-run", ...words])).toMatchObject({
     status: 0,
@@ -28,7 +28,7 @@ test("a dry run warns of a key that cannot be used, and goes on", async () => {
   });
 });
 
-test("sync suggests -m when its hosts turn out to be in one cluster, and only then", async () => {
+test("sync suggests -m when its hosts belong to the same cluster, unless -m is already given", async () => {
   const hosts = [rig.addressOf(1), rig.addressOf(2)];
   const hint = `note: ${hosts.join(" and ")} appear to be in the same cluster`;
   const apart = await rig.sync("--append", `${source}:/site/apart`, ...hosts);
@@ -45,7 +45,7 @@ test("sync suggests -m when its hosts turn out to be in one cluster, and only th
   expect(together.stderr).not.toContain("same cluster");
 });
 
-test("a dry run says files, bytes and hosts, what is new, and uploads nothing", async () => {
+test("--dry-run reports files, bytes, new bytes and hosts without uploading anything", async () => {
   const first = await dryRun("--replace", `${source}:/site/dry`, rig.addressOf(1));
   expect(first).toMatchObject({
     status: 0,
@@ -79,7 +79,7 @@ test("a dry run says files, bytes and hosts, what is new, and uploads nothing", 
   });
 });
 
-test("upload takes HOST:/PATH of several paths, appends, and replaces when it is told to", async () => {
+test("upload accepts several HOST:/PATH targets, appends by default, and replaces with --replace", async () => {
   expect(await upload("-d", source, target(1, "/site/old"), target(2, "/site/other"))).toMatchObject({
     status: 0,
   });
@@ -103,7 +103,7 @@ test.each([
   [["-d", "SOURCE", "HOST:/site"], 2, /at least two/],
   [["-d", "SOURCE"], 2, /no destination/],
   [["-d", "SOURCE", "--key-from-env", "NO_SUCH_VARIABLE", "HOST:/site/x"], 2, /NO_SUCH_VARIABLE/],
-])("upload %j ends with %i", async (words, status, says) => {
+])("upload %j exits with status %i", async (words, status, says) => {
   const args = words.map((word) => word.replace("HOST", rig.addressOf(1)).replace("SOURCE", source));
   expect(await upload(...args)).toMatchObject({ status, stderr: expect.stringMatching(says) });
 });

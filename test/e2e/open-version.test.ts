@@ -1,4 +1,6 @@
-/** A version that a mount has open, read from real servers while they change. */
+/**
+ * Tests `openVersion`, through which a mount reads blocks, while the real servers receive uploads, stop and restart.
+ */
 import { randomBytes } from "node:crypto";
 import { readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -53,7 +55,7 @@ async function open(deadlineMs = 30_000, cacheBytes = 0, known: Version | null =
   return opened.value;
 }
 
-/** In parts of 128 KiB, as the system reads a file. */
+/** Reads a whole file in 128 KiB chunks, as Linux does. */
 async function read(version: Version, name: string): Promise<Buffer> {
   const { index } = version;
   const entry = findFile(index, `/${name}` as ByteString);
@@ -64,7 +66,7 @@ async function read(version: Version, name: string): Promise<Buffer> {
   return Buffer.concat(pieces);
 }
 
-test("files have the bytes of the version, and a second read needs no server", async () => {
+test("reads the correct file contents, and serves a second read without contacting a server", async () => {
   const source = (name: string): Buffer => readFileSync(`${rig.rootOf(1)}/current/${name}`);
   for (const name of Object.keys(FIRST)) expect((await read(version, name)).equals(source(name))).toBe(true);
   const before = await rig.bytesOf(1, "served");
@@ -72,7 +74,7 @@ test("files have the bytes of the version, and a second read needs no server", a
   expect(await rig.bytesOf(1, "served")).toBe(before);
 });
 
-test("files have the times that they have on the server", () => {
+test("reports the same modification times as the server", () => {
   const { index, times } = version;
   const timeOf = (name: string): number => statSync(`${rig.rootOf(1)}/current/${name}`).mtimeMs;
   for (const name of Object.keys(FIRST))
@@ -80,7 +82,7 @@ test("files have the times that they have on the server", () => {
   expect(times?.[0]).toBe(timeOf(""));
 });
 
-test("a later mount reads from the disk of this machine what an earlier one has read", async () => {
+test("serves blocks from the disk cache that an earlier mount filled", async () => {
   vi.stubEnv("XDG_CACHE_HOME", rig.folder);
   const first = await open(30_000, 100_000_000);
   const bytes = await read(first, "large");
@@ -98,7 +100,7 @@ test("a later mount reads from the disk of this machine what an earlier one has 
   vi.unstubAllEnvs();
 });
 
-test("after an upload and the end of a server, unchanged files are read on and changed ones are gone", async () => {
+test("after a new upload and a server failure, still reads unchanged files and returns ESTALE for changed ones", async () => {
   const old = await open();
   await upload({ ...FIRST, text: "two" });
   await rig.stop(1, "SIGKILL");
@@ -107,7 +109,7 @@ test("after an upload and the end of a server, unchanged files are read on and c
   old.close();
 });
 
-test("servers that keep replaced versions give changed files too", async () => {
+test("reads changed files of a replaced version from a server that retains it", async () => {
   await rig.stop(2);
   writeFileSync(join(rig.configOf(2), "server.yaml"), "keep-versions: 1\n");
   await Promise.all([rig.start(1), rig.start(2)]);
@@ -118,7 +120,7 @@ test("servers that keep replaced versions give changed files too", async () => {
   old.close();
 });
 
-test("without any server a read ends at its deadline, and the next one succeeds when a server is back", async () => {
+test("times out a read when all servers are down, and recovers when one restarts", async () => {
   const later = await open(2_000);
   for (const server of [1, 2, 3]) await rig.stop(server, "SIGKILL");
   await expect(read(later, "text")).rejects.toEqual(new ErrnoError("ETIMEDOUT"));
@@ -129,7 +131,7 @@ test("without any server a read ends at its deadline, and the next one succeeds 
   later.close();
 });
 
-test("a version whose index is known opens without any server, and is read when one is back", async () => {
+test("opens a version offline from its saved index, and reads it once a server restarts", async () => {
   await rig.start(1);
   const known = await open();
   known.close();

@@ -1,4 +1,7 @@
-/** Real servers and clients on disks that return errors. `test/os-errors/` has the injection, and the tests of single calls. */
+/**
+ * Runs real servers and clients on disks that return errors. `test/os-errors/` contains the fault injection and the
+ * tests of individual system calls.
+ */
 import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { constants } from "node:os";
@@ -56,7 +59,7 @@ test.each<[string, readonly string[], number, () => readonly string[]]>([
     ESTALE,
     () => rig.signed("put-file", "-s", rig.keyFile, "-d", "/site/base", "-f", "/new", host),
   ],
-])("a client names %s, and does not call it a bug", async (name, syscalls, errno, words) => {
+])("the client reports %s by name and not as a bug", async (name, syscalls, errno, words) => {
   const command = words();
   inject({
     below: rig.folder,
@@ -70,7 +73,7 @@ test.each<[string, readonly string[], number, () => readonly string[]]>([
   expect(status).not.toBe(0);
 });
 
-test("an upload succeeds although its temporary files cannot be removed", async () => {
+test("an upload succeeds even if its temporary files cannot be removed", async () => {
   inject({ below: rig.folder, syscalls: ["rm"], errno: ESTALE });
   const words = rig.signed(
     "put-file",
@@ -86,7 +89,7 @@ test("an upload succeeds although its temporary files cannot be removed", async 
 });
 
 test.runIf(canMount)(
-  "a mount reports a quota to the program, and uploads its changes afterwards",
+  "a mount returns EDQUOT to the writing process, and can still upload its changes afterwards",
   async () => {
     const mounts = new Mounts(rig, "/site/base", [1]);
     const words = rig.signed("mount", "-d", "/site/base", "--write", mounts.at("mnt"), host);
@@ -105,7 +108,7 @@ test.runIf(canMount)(
   },
 );
 
-/** Starts an upload, and ends it when the server's log shows this text. */
+/** Starts an upload, and kills the client once this text appears in the server's log. */
 async function uploadUntil(text: string, words: readonly string[]): Promise<Ended> {
   const client = rig.spawnClient(words);
   const ended = endOf(client);
@@ -114,7 +117,7 @@ async function uploadUntil(text: string, words: readonly string[]): Promise<Ende
   return ended;
 }
 
-test("a server reports a quota as no_space, survives other errors, and accepts uploads afterwards", async () => {
+test("a server reports an exceeded quota as no_space, survives other disk errors, and accepts later uploads", async () => {
   inject({ below: rig.rootOf(1), syscalls: ["write"], errno: EDQUOT });
   await uploadUntil("no_space", syncWords("quota", "first"));
   inject({ below: rig.dbOf(1), syscalls: ["fsync"], errno: EUCLEAN });

@@ -1,4 +1,7 @@
-/** Servers that listen at different ports do not name each other to a client. */
+/**
+ * Tests a cluster whose servers listen on different ports. Such servers do not advertise each other to a client, but an
+ * upload must still wait for both.
+ */
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
@@ -6,7 +9,7 @@ import { build } from "../adapters/built.ts";
 import { until } from "../rig/process.ts";
 import { plant, resultOf, Rig } from "../rig/rig.ts";
 
-test("an upload waits for a server at another port", async () => {
+test("an upload waits for a server that listens on a different port", async () => {
   await build();
   const [rig, other] = [await Rig.create("127.0.201"), await Rig.create("127.0.202")];
   onTestFinished(async () => void (await Promise.all([rig.close(), other.close()])));
@@ -20,10 +23,11 @@ test("an upload waits for a server at another port", async () => {
     own.configure(server, []);
     writeFileSync(join(own.configOf(server), "peers.txt"), peers);
     writeFileSync(join(own.configOf(server), "master.key"), rig.publicKey);
-    writeFileSync(join(own.configOf(server), "server.yaml"), `check: [sleep, "${2 * server}"]\n`); // the second is late
+    // Server 2 commits later than server 1.
+    writeFileSync(join(own.configOf(server), "server.yaml"), `check: [sleep, "${2 * server}"]\n`);
     await own.start(server);
   }
-  await until("the first server hears the second", async () => {
+  await until("the first server knows the second", async () => {
     const page = (await rig.page(1)) as { peers: { known: number } };
     return page.peers.known === 1;
   });

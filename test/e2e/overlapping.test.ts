@@ -1,4 +1,7 @@
-/** Changes of one path that overlap in time, on servers whose command `after` waits until the test lets it end. */
+/**
+ * Tests concurrent changes to one path. The servers' `after` hook blocks until the test releases it, which keeps the
+ * first command running.
+ */
 import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
@@ -7,14 +10,14 @@ import { type Ended, pause, until } from "../rig/process.ts";
 import { plant, Rig } from "../rig/rig.ts";
 
 const SERVERS = [1, 2, 3] as const;
-/** Longer than a client takes between two looks at the servers. */
+/** Longer than the interval at which a waiting client polls the servers. */
 const LOOKED_MS = 2_500;
 
 let rig: Rig;
 beforeAll(async () => {
   await build();
   rig = await Rig.create("127.0.232");
-  const log = `cat >> "$CIRUELA_DIR.told"`;
+  const log = `cat >> "$CIRUELA_DIR.changes"`;
   const after = rig.script(
     `${log}; while [ -e '${rig.path("hold")}' ]; do sleep 0.05; done; [ ! -e "$CIRUELA_DIR/bad" ]`,
   );
@@ -35,7 +38,7 @@ const put = (file: string): string => `--put ${rig.path("new")}:/${file}`;
 const hold = (): void => writeFileSync(rig.path("hold"), "");
 const letGo = (): void => rmSync(rig.path("hold"));
 const shows = (name: string, file: string): Promise<unknown> =>
-  until(`all show ${file}`, () => SERVERS.every((server) => existsSync(at(server, name, file))));
+  until(`all servers have ${file}`, () => SERVERS.every((server) => existsSync(at(server, name, file))));
 
 async function begin(name: string): Promise<void> {
   const source = `${rig.path("source")}:/site/${name}`;
@@ -48,41 +51,46 @@ test.each([
   ["redo", "--redo 3"],
   ["once", "--redo 0"],
   ["confirmed", "--redo 3 --confirm all"],
-])("a change is made once, and succeeds, when another one is made on top of it: %s", async (name, more) => {
-  await begin(name);
-  hold();
-  const first = change(
-    "patch",
-    name,
-    `--remove /app.bak --rename /app:/app.bak ${put("app")} ${put("first")} ${more}`,
-  );
-  await shows(name, "first");
-  const second = change("put-file", name, `-s ${rig.path("new")} -f /second --redo 3`);
-  await shows(name, "second");
-  letGo();
-  expect(await Promise.all([first, second])).toMatchObject([{ status: 0 }, { status: 0 }]);
-  for (const server of SERVERS) expect(readFileSync(at(server, name, "app.bak"), "utf8")).toBe("v1");
-});
+])(
+  "applies a patch exactly once and succeeds when another change lands on top of it (%s)",
+  async (name, more) => {
+    await begin(name);
+    hold();
+    const first = change(
+      "patch",
+      name,
+      `--remove /app.bak --rename /app:/app.bak ${put("app")} ${put("first")} ${more}`,
+    );
+    await shows(name, "first");
+    const second = change("put-file", name, `-s ${rig.path("new")} -f /second --redo 3`);
+    await shows(name, "second");
+    letGo();
+    expect(await Promise.all([first, second])).toMatchObject([{ status: 0 }, { status: 0 }]);
+    for (const server of SERVERS) expect(readFileSync(at(server, name, "app.bak"), "utf8")).toBe("v1");
+  },
+);
 
-test("a file that all servers have shown, and that another job removes, does not come back", async () => {
+test("does not re-add a file that reached all servers and was then removed by another client", async () => {
   await begin("removed");
   hold();
   const first = change("put-file", "removed", `-s ${rig.path("new")} -f /first --redo 3`);
   await shows("removed", "first");
   await pause(LOOKED_MS);
   const second = change("patch", "removed", "--remove /first");
-  await until("it is gone", () => SERVERS.every((server) => !existsSync(at(server, "removed", "first"))));
+  await until("the file is removed on all servers", () =>
+    SERVERS.every((server) => !existsSync(at(server, "removed", "first"))),
+  );
   letGo();
   expect(await Promise.all([first, second])).toMatchObject([{ status: 0 }, { status: 0 }]);
   expect(existsSync(at(1, "removed", "first"))).toBe(false);
 });
 
-test("the command is told the changes of skipped versions, also of files that become directories", async () => {
+test("passes the changes of skipped versions to the after hook, including files that became directories", async () => {
   await begin("skipped");
-  const told = `${at(1, "skipped")}.told`;
+  const told = `${at(1, "skipped")}.changes`;
   hold();
   const all = [change("patch", "skipped", put("one"))];
-  await until("the first command runs", () => readFileSync(told, "utf8").includes("/one"));
+  await until("the first hook is running", () => readFileSync(told, "utf8").includes("/one"));
   await shows("skipped", "one");
   rmSync(told);
   all.push(change("patch", "skipped", `--remove /folder ${put("folder")} ${put("two")}`));
@@ -95,7 +103,7 @@ test("the command is told the changes of skipped versions, also of files that be
   expect(readFileSync(told, "utf8").trim().split("\n").toSorted()).toEqual(lines);
 });
 
-test("a patch fails whose command fails late", async () => {
+test("fails a patch whose after hook fails after a delay", async () => {
   await begin("failing");
   hold();
   const patched = change("patch", "failing", put("bad"));
@@ -105,7 +113,7 @@ test("a patch fails whose command fails late", async () => {
   expect(await patched).toMatchObject({ status: 75, stderr: expect.stringContaining("`after`") });
 });
 
-test("a patch succeeds on two of three servers, and not on one", async () => {
+test("a patch succeeds with two of three servers running, and fails with only one", async () => {
   await begin("few");
   await rig.stop(3);
   expect(await change("patch", "few", put("two"))).toMatchObject({ status: 0 });

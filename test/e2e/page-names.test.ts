@@ -1,4 +1,7 @@
-/** A real server as a reverse proxy and a load balancer meet it. */
+/**
+ * Tests the HTTP behaviour that reverse proxies and load balancers rely on: host name checks, health probes, cache
+ * headers and redirects.
+ */
 import { writeFileSync } from "node:fs";
 import { get, type IncomingMessage } from "node:http";
 import { afterAll, beforeAll, expect, test } from "vitest";
@@ -27,19 +30,19 @@ function ask(path: string, host: string, accept = "*/*"): Promise<IncomingMessag
 }
 const statusOf = async (path: string, host: string) => (await ask(path, host)).statusCode;
 
-test("pages answer under the names of page-names, which a reload replaces, and probes under any name", async () => {
+test("serves status pages only for the reloadable page-names hosts, and health probes for any host", async () => {
   expect(await statusOf("/metrics", "ciruela.example.org:443")).toBe(200);
   const paths = ["/status/", "/metrics", "/readyz", "/livez"];
   const statuses = await Promise.all(paths.map((path) => statusOf(path, "alias.example.org")));
   expect(statuses).toEqual([421, 421, 200, 200]);
   nameIt("alias.example.org");
   process.kill(rig.pidOf(1), "SIGHUP");
-  await until("the new name counts", async () => (await statusOf("/", "alias.example.org")) === 200);
+  await until("the new name is accepted", async () => (await statusOf("/", "alias.example.org")) === 200);
   expect(await statusOf("/", "ciruela.example.org")).toBe(421);
 });
 
 test.each(["text/html", "application/json"])(
-  "a cache learns that / as %s is one of two answers",
+  "sets Vary: Accept and no-cache when serving / as %s",
   async (type) => {
     const { headers } = await ask("/", "n1", type);
     expect(headers["content-type"]).toContain(type);
@@ -47,7 +50,7 @@ test.each(["text/html", "application/json"])(
   },
 );
 
-test("the way to a page with its final slash keeps the prefix of a proxy", async () => {
+test("preserves a proxy's path prefix when redirecting to add a trailing slash", async () => {
   const { location = "" } = (await ask("/cluster/dirs", "n1")).headers;
   expect(new URL(location, "http://proxy/ciruela/cluster/dirs").pathname).toBe("/ciruela/cluster/dirs/");
 });

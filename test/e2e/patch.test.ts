@@ -1,4 +1,7 @@
-/** Many files of a directory changed at once, by a client that has none of the rest. */
+/**
+ * Tests `patch`, which changes several files of a deployed directory atomically without a local copy of the other
+ * files.
+ */
 import { randomBytes } from "node:crypto";
 import { execFileSync, type ChildProcess } from "node:child_process";
 import {
@@ -45,7 +48,9 @@ function patch(server: number, ...args: readonly string[]): Promise<Ended> {
   return endOf(child);
 }
 
-/** Two that read their changes from stdin, and get them when both have started. */
+/**
+ * Starts one `patch` client per change list, and writes the lists to their stdin at the same moment so that they race.
+ */
 async function atOnce(changes: readonly string[]): Promise<readonly Ended[]> {
   const children = changes.map((_, at) => spawnPatch(at + 1, ["--changes", "-", "--json"]));
   const ended = children.map(endOf);
@@ -61,7 +66,7 @@ const file = (name: string, content: string | Buffer): string => {
 };
 const digests = () => new Set(SERVERS.map((server) => readTree(current(server)).digest));
 
-test("files are put, removed, renamed, copied and made executable in one step, and only what is new is sent", async () => {
+test("adds, removes, renames, copies and chmods files in one version, and uploads only new content", async () => {
   const large = readFileSync(current(1, "/pool/large"));
   const added = file("new", randomBytes(40_000));
   mkdirSync(rig.path("folder/inner"), { recursive: true });
@@ -72,7 +77,10 @@ test("files are put, removed, renamed, copied and made executable in one step, a
   const ended = await patch(2, ...`${words} ${more}`.split(" "));
   expect(ended.status, ended.stdout).toBe(0);
   expect(resultOf(ended)["bytes"]).toBeLessThan(3 * 41_000);
-  await until("all have it", () => digests().size === 1 && existsSync(current(3, "/pool/new")));
+  await until(
+    "all servers have the patch",
+    () => digests().size === 1 && existsSync(current(3, "/pool/new")),
+  );
   for (const server of SERVERS) {
     expect(readFileSync(current(server, "/pool/new")).equals(readFileSync(added))).toBe(true);
     expect(statSync(current(server, "/pool/new")).mode & 0o777).toBe(0o755);
@@ -88,11 +96,13 @@ test("files are put, removed, renamed, copied and made executable in one step, a
   }
 });
 
-test("a file that is renamed and gets another exec bit comes from the file that the servers have", async () => {
+test("copies a file and changes its executable bit using the content already on the servers", async () => {
   const before = readFileSync(current(1, "/copy"));
   const ended = await patch(1, "--copy", "/copy:/program", "--set-exec", "/program", "-t", "20s");
   expect(ended.status, ended.stderr).toBe(0);
-  await until("all have it", () => SERVERS.every((server) => existsSync(current(server, "/program"))));
+  await until("all servers have the patch", () =>
+    SERVERS.every((server) => existsSync(current(server, "/program"))),
+  );
   for (const server of SERVERS) {
     expect(readFileSync(current(server, "/program")).equals(before)).toBe(true);
     expect(statSync(current(server, "/program")).mode & 0o777).toBe(0o755);
@@ -100,14 +110,14 @@ test("a file that is renamed and gets another exec bit comes from the file that 
   }
 });
 
-test("a dry run says what would change, and changes nothing", async () => {
+test("--dry-run lists the changes without applying them", async () => {
   const before = digests();
   const ended = await patch(1, "--remove", "/copy", "--put", `${file("dry", "dry")}:/dry`, "--dry-run");
   expect(ended).toMatchObject({ status: 0, stdout: "removed  /copy\nadded  /dry\n" });
   expect(digests()).toEqual(before);
 });
 
-describe("nothing is changed", () => {
+describe("an invalid patch leaves the servers unchanged", () => {
   test.each([
     [["--remove", "/no/such"], 66, /no_such_entry/],
     [["--set-exec", "/pool"], 65, /is_a_directory/],
@@ -116,7 +126,7 @@ describe("nothing is changed", () => {
     [["--put", "x"], 64, /--put/],
     [["--changes", "/no/such"], 64, /cannot be read/],
     [[], 64, /nothing to change/],
-  ])("by %j", async (args, status, says) => {
+  ])("rejects the arguments %j", async (args, status, says) => {
     const before = digests();
     const ended = await patch(1, ...args);
     expect(ended).toMatchObject({ status, stdout: "", stderr: expect.stringMatching(says) });
@@ -126,12 +136,12 @@ describe("nothing is changed", () => {
   test.each([
     ["put LOCAL:/app.js  # new release\n", 64, /line 1: .* appears to contain a comment/],
     ["remove /no # old\n", 66, /no_such_entry.*the path in line 1 appears to contain a comment/],
-  ])("by the line %j", async (line, status, says) => {
+  ])("rejects the change line %j and points out its apparent comment", async (line, status, says) => {
     const ended = await patch(1, "--changes", file("noted", line.replace("LOCAL", file("app", "app"))));
     expect(ended).toMatchObject({ status, stdout: "", stderr: expect.stringMatching(says) });
   });
 
-  test("without a server, a directory, or a key that may write", async () => {
+  test("fails for an unreachable server, a missing directory or an unauthorised key", async () => {
     const run = (key: string, ...more: readonly string[]) =>
       rig.client(["patch", "-i", key, "--remove", "/index", "-t", "5s", "-d", ...more]);
     expect((await run(rig.keyFile, "/site/absent", rig.addressOf(1))).status).toBe(66);
@@ -143,7 +153,7 @@ describe("nothing is changed", () => {
   });
 });
 
-test("a change with --old-image is made only while the directory is that image", async () => {
+test("applies a change with --old-image only if that image is still current", async () => {
   const where = ["-d", "/site/current", rig.addressOf(1)];
   const read = await rig.client(["cat", "--json", "-f", "/index", ...where]);
   const image = String(rowsOf(read).find(({ type }) => type === "image")?.["image"]);
@@ -160,14 +170,14 @@ test("a change with --old-image is made only while the directory is that image",
 });
 
 const ROUNDS_MAX = 12;
-/** Node has started and waits for its stdin; if not, the two do not meet in this round. */
+/** Time for a client to start and block on stdin. If it takes longer, the two clients do not race in that round. */
 const START_MS = 1_500;
 
-test("of two at once one wins everywhere, the other is told which, and its redo succeeds", async () => {
+test("one of two concurrent patches wins on all servers, and the loser learns the winner and can retry", async () => {
   const content = file("content", randomBytes(40_000));
   let conflicts = 0;
   for (let round = 0; conflicts < 2; round++) {
-    expect(round, "two at once meet").toBeLessThan(ROUNDS_MAX);
+    expect(round, "concurrent patches must conflict within the round limit").toBeLessThan(ROUNDS_MAX);
     const names = ["left", "right"].map((each) => `${each}-${round}`);
     const both = await atOnce(names.map((name) => `put ${content}:/${name}\n`));
     const results = both.map((each) => resultOf(each));
@@ -177,7 +187,7 @@ test("of two at once one wins everywhere, the other is told which, and its redo 
       for (const server of SERVERS)
         expect(existsSync(current(server, `/${names[at]}`)), said).toBe(status === 0);
     const loser = both.findIndex(({ status }) => status !== 0);
-    if (loser < 0) continue; // one after the other, and on top of it
+    if (loser < 0) continue; // The patches ran in sequence, without a conflict.
     conflicts += 1;
     expect(results[1 - loser], said).toMatchObject({ status: 0 });
     expect(results[loser], said).toMatchObject({ status: 75, reason: "superseded" });
@@ -189,7 +199,7 @@ test("of two at once one wins everywhere, the other is told which, and its redo 
   }
 }, 120_000);
 
-test("with --redo all of several at once come in, one on top of the other", async () => {
+test("all concurrent patches succeed with --redo", async () => {
   const names = ["r1", "r2", "r3"];
   const all = await Promise.all(
     names.map((name, at) => patch(at + 1, "--put", `${file(name, name)}:/${name}`, "--redo", "9")),
@@ -203,7 +213,7 @@ test("with --redo all of several at once come in, one on top of the other", asyn
   expect(digests().size).toBe(1);
 });
 
-test("a file of changes reaches names that are no text, and keeps them apart", async () => {
+test("a --changes file can address and distinguish non-UTF-8 file names", async () => {
   const content = file("byte-name", "e");
   const changes = (line: (name: string) => string) =>
     file("byte-changes", Buffer.from(["caf\xe9", "caf\xe8"].map(line).join(""), "latin1"));
@@ -225,7 +235,7 @@ test("a file of changes reaches names that are no text, and keeps them apart", a
   expect(names()).toEqual([]);
 });
 
-test("with a server down, the end of the upload is told as that of the run, for people and for programs", async () => {
+test("reports success in both text and JSON output when one server is down", async () => {
   await rig.stop(3);
   const ended = await patch(1, "--put", `${file("down", "json")}:/down`, "--json");
   expect(resultOf(ended)).toMatchObject({

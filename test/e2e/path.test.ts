@@ -1,4 +1,7 @@
-/** The whole path: an odd tree to three servers, to one that was down, and to one that nobody lists. */
+/**
+ * End-to-end replication of a tree with unusual names and sizes: to running servers, to a server that was down, and to
+ * a server that no peer lists.
+ */
 import { chmodSync, mkdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { readTree } from "../../adapters/demo/tree.ts";
@@ -24,7 +27,7 @@ function plantOddTree(root: string): void {
     "back\\slash",
     "\\x41",
     "ünï-☂-𝕏",
-    "e\u0301", // not composed
+    "e\u0301", // Decomposed Unicode (NFD).
     "quote\"'`$(x)",
     "-rf",
     "\u0001control",
@@ -39,7 +42,7 @@ function plantOddTree(root: string): void {
     writeFileSync(`${root}/${name}`, `content of ${at}`);
     writeFileSync(`${root}/sub dir/deep/${name}`, Buffer.alloc(at * 5_000, at));
   }
-  // Not UTF-8: bytes are what a name is.
+  // File names are byte strings, and this name is not valid UTF-8.
   writeFileSync(Buffer.from(`${root}/latin-\xe9`, "latin1"), "é");
   for (const size of [0, 1, BLOCK - 1, BLOCK, BLOCK + 1, 2 * BLOCK, 10 * BLOCK]) {
     writeFileSync(`${root}/new\nline dir/${size} bytes`, Buffer.alloc(size, size % 251));
@@ -53,13 +56,14 @@ function plantOddTree(root: string): void {
   symlinkSync(Buffer.from("latin-\xe9", "latin1"), `${root}/to latin`);
 }
 
-test("odd trees are the same everywhere, also on a server that was down and on one that no peer lists", async () => {
+test("replicates a tree with unusual names to all servers, including one that was down and one that no peer lists", async () => {
   const source = rig.path("source");
   plantOddTree(source);
   const wanted = readTree(source).digest;
   for (const server of [1, 2, 3]) rig.configure(server, [1, 2, 3]);
   await Promise.all([1, 2, 3].map((each) => rig.start(each)));
-  // A name that is not UTF-8 is taken while all listed servers have shown that they can hold it.
+  // A non-UTF-8 name is accepted only after all listed servers have shown that they support it, so upload one while all
+  // are running.
   const first = rig.path("first");
   mkdirSync(first);
   writeFileSync(Buffer.from(`${first}/\xfc`, "latin1"), "x");
@@ -72,7 +76,7 @@ test("odd trees are the same everywhere, also on a server that was down and on o
   expect(sent).toMatchObject({ status: 0 });
   expect(sent.stdout).toMatch(/^safe to disconnect: [0-9]+ servers hold all blocks of [0-9a-f]{64}\n$/);
   const has = (server: number) => () => digestAt(`${rig.rootOf(server)}/current`) === wanted;
-  await until("the second server has it", has(2));
+  await until("the second server has the tree", has(2));
   expect(has(1)()).toBe(true);
 
   await rig.start(3);
@@ -82,7 +86,7 @@ test("odd trees are the same everywhere, also on a server that was down and on o
   await rig.start(4);
   await until("the fourth server has caught up", has(4));
   for (const server of [1, 2, 3, 4]) {
-    await until(`server ${server} is at rest`, async () => {
+    await until(`server ${server} is idle`, async () => {
       const page = (await rig.page(server)) as { downloads: number };
       return page.downloads === 0;
     });
@@ -90,7 +94,7 @@ test("odd trees are the same everywhere, also on a server that was down and on o
   }
 });
 
-test("servers that are asked to stop have stopped within five seconds, and start again with what they have", async () => {
+test("servers stop within five seconds and keep their images across a restart", async () => {
   const began = performance.now();
   expect(await Promise.all([1, 2, 3, 4].map((each) => rig.stop(each)))).toEqual([0, 0, 0, 0]);
   expect(performance.now() - began).toBeLessThan(5_000);

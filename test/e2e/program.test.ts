@@ -1,4 +1,6 @@
-/** The server as a program: what it refuses before it begins, what it says, and how it ends. */
+/**
+ * Runs `ciruela-server` as a process, and tests its startup validation, `--check-config`, log output and exit statuses.
+ */
 import { spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import {
@@ -29,19 +31,19 @@ beforeAll(async () => {
 });
 afterAll(() => rig.close());
 
-/** Runs a server that is expected to end by itself. */
+/** Runs a server that is expected to exit by itself. */
 function run(server: number, more: readonly string[] = [], before: readonly string[] = []): Promise<Ended> {
   return start([...before, ...rig.commandOf(server), ...more]).ended;
 }
 
-/** For root no file is closed, unless it gives that up. */
+/** Returns a command prefix that makes file permissions apply to root too, by dropping its override capabilities. */
 function asOneWhoIsBarred(): readonly string[] {
   return process.getuid?.() === 0 ? ["setpriv", "--bounding-set=-dac_override,-dac_read_search"] : [];
 }
 
 const dirOf = (server: number) => rig.path(`server-${server}`);
 
-describe("before anything is touched", () => {
+describe("validation at startup", () => {
   const WRONG: readonly {
     readonly name: string;
     readonly file: string;
@@ -49,19 +51,19 @@ describe("before anything is touched", () => {
     readonly says: string;
   }[] = [
     {
-      name: "YAML with a wrong boolean",
+      name: "YAML with an invalid boolean",
       file: "configs/site.yaml",
       text: "directory: /srv\nappend-only: yes\nnum-levels: 1\n",
       says: "configs/site.yaml:2:14: ",
     },
     {
-      name: "YAML with an option that there is not",
+      name: "YAML with an unknown option",
       file: "configs/site.yaml",
       text: "directory: /srv\nappend-only: true\nnum-levels: 1\nnum-level: 2\n",
       says: "configs/site.yaml:4:1: ",
     },
   ];
-  test.each(WRONG)("$name ends the start with 78 and a place", async ({ file, text, says }) => {
+  test.each(WRONG)("exits with status 78 and the error location for $name", async ({ file, text, says }) => {
     rmSync(dirOf(9), { recursive: true, force: true });
     rig.configure(9, [9]);
     writeFileSync(rig.path("server-9/config", file), text);
@@ -70,12 +72,12 @@ describe("before anything is touched", () => {
     expect(status).toBe(78);
     expect(stdout).toBe("");
     expect(stderr).toContain(rig.path("server-9/config", says));
-    // FILE:LINE:COL: WHAT: HOW TO MEND IT
+    // The error format is `FILE:LINE:COL: PROBLEM: REMEDY`.
     expect(stderr.trim().split("\n").at(-1)).toMatch(/^\/[^:]+:[0-9]+:[0-9]+: [^:]+.*: .+$/);
     expect(readTree(dirOf(9)).digest).toBe(before);
   });
 
-  test("a wrong option ends it with 64, a folder that is not there with 78", async () => {
+  test("exits with status 64 for an invalid option and 78 for a missing database directory", async () => {
     rig.configure(9, [9]);
     expect(await run(9, ["--colour"])).toMatchObject({
       status: 64,
@@ -90,7 +92,7 @@ describe("before anything is touched", () => {
   });
 
   test.each(["", "signatures", "signatures/site", "lock"])(
-    "a database with something of another user's in it (/%s) ends it with 78",
+    "exits with status 78 when a path in the database (/%s) is not writable",
     async (place) => {
       rig.configure(9, [9]);
       const db = rig.path("server-9/db");
@@ -107,7 +109,7 @@ describe("before anything is touched", () => {
     },
   );
 
-  test("a start that lacks its cluster key names the file that was meant", async () => {
+  test("points out a misnamed key file when the cluster key is missing", async () => {
     rig.configure(7, [7]);
     writeFileSync(join(rig.configOf(7), "server.yaml"), "mode: closed\n");
     writeFileSync(join(rig.configOf(7), "cluster.key.txt"), "");
@@ -119,7 +121,7 @@ describe("before anything is touched", () => {
     });
   });
 
-  test("other users cannot open the lock, whether it is new or of an earlier release", async () => {
+  test("makes the lock file private, even if an earlier release created it world-readable", async () => {
     rig.configure(8, [8]);
     const lock = join(rig.dbOf(8), "lock");
     for (const which of ["new", "old"]) {
@@ -130,7 +132,7 @@ describe("before anything is touched", () => {
     }
   });
 
-  test("--check-config of a user without access to the database judges the files", async () => {
+  test("--check-config validates the configuration when the user cannot access the database", async () => {
     rig.configure(9, [9]);
     chmodSync(rig.dbOf(9), 0);
     const ended = await run(9, ["--check-config"], asOneWhoIsBarred());
@@ -138,7 +140,7 @@ describe("before anything is touched", () => {
     expect(ended).toMatchObject({ status: 0, stdout: expect.stringContaining("is not writable (EACCES)") });
   });
 
-  test("--check-config judges and touches nothing", async () => {
+  test("--check-config validates the configuration without modifying any file", async () => {
     rig.configure(9, [9]);
     writeFileSync(rig.path("server-9/config/master.key"), `${rig.publicKey}\n`);
     const before = readTree(dirOf(9)).digest;
@@ -150,7 +152,7 @@ describe("before anything is touched", () => {
     expect(readdirSync(rig.path("server-9/db"))).toEqual([]);
   });
 
-  test("--check-config prints what it has understood", async () => {
+  test("--check-config prints a summary of the parsed configuration", async () => {
     rig.configure(9, [9], { site: { more: "upload-keys: [ci]\nauto-clean: true\n" } });
     const config = rig.path("server-9/config");
     writeFileSync(join(config, "master.key"), `${newKeyPair("me@laptop").public}\n`);
@@ -176,7 +178,7 @@ describe("before anything is touched", () => {
     rmSync(join(config, "keys"), { recursive: true });
   });
 
-  test("a key file with a wrong line, a database that is not there: it starts, but", async () => {
+  test("--check-config only warns about an invalid key line and a missing database directory", async () => {
     rig.configure(9, [9]);
     const master = rig.path("server-9/config/master.key");
     writeFileSync(master, `${rig.publicKey}\necdsa-sha2-nistp256 AAAA\n`);
@@ -187,13 +189,13 @@ describe("before anything is touched", () => {
       /: starts, but: master\.key:2: unsupported key type .*; nowhere: the database directory does not exist/,
     );
     await rig.start(9);
-    await until("it is on the page", async () =>
+    await until("the status page reports the invalid key", async () =>
       JSON.stringify(await rig.page(9)).includes("unsupported key type"),
     );
     await rig.stop(9);
   });
 
-  test("a certificate that is not there: it starts, but", async () => {
+  test("--check-config only warns about a missing TLS certificate", async () => {
     rig.configure(9, [9]);
     const config = rig.path("server-9/config");
     closeServer(config);
@@ -208,7 +210,7 @@ describe("before anything is touched", () => {
     expect(stdout).toMatch(/: starts, but: own\.pem: no such file; own-key\.pem: no such file/);
   });
 
-  test("--check-config says where no key may upload", async () => {
+  test("--check-config warns about a base directory that no key may upload to", async () => {
     rig.configure(9, [9]);
     const master = rig.path("server-9/config/master.key");
     writeFileSync(master, "");
@@ -219,7 +221,7 @@ describe("before anything is touched", () => {
     });
   });
 
-  test("--check-config says which peers are of another kind than the address to listen on", async () => {
+  test("--check-config warns about IPv6 peers when the server listens on an IPv4 address", async () => {
     rig.configure(9, [9]);
     const file = rig.path("server-9/config/peers.txt");
     appendFileSync(file, "[::1]:24783\nfd00::2\n");
@@ -232,7 +234,7 @@ describe("before anything is touched", () => {
     expect([both.status, both.stderr]).toEqual([0, expect.not.stringContaining("cannot reach")]);
   });
 
-  test("--check-config counts a master key until its date", async () => {
+  test("--check-config does not count an expired master key", async () => {
     rig.configure(9, [9]);
     const [later, past] = ["20990101Z", "20010101Z"].map(
       (date) => `expiry-time="${date}" ${newKeyPair("test").public}\n`,
@@ -244,7 +246,7 @@ describe("before anything is touched", () => {
     });
   });
 
-  test("neither a start nor --check-config takes the database directory for images", async () => {
+  test("startup and --check-config both reject an image directory inside the database directory", async () => {
     rig.configure(9, [9]);
     const file = rig.path("server-9/config/configs/site.yaml");
     writeFileSync(file, readFileSync(file, "utf8").replace(rig.rootOf(9), rig.path("server-9/db")));
@@ -253,7 +255,7 @@ describe("before anything is touched", () => {
         status: 78,
         stderr: expect.stringMatching(/\/site\.yaml:1:1: directory ".*" is the database directory "/),
       });
-    // The default counts where none is given.
+    // Without `--db-dir`, the check uses the default database directory.
     writeFileSync(file, "directory: /var/lib/ciruela/site\nappend-only: false\nnum-levels: 1\n");
     const own = [
       "-c",
@@ -268,7 +270,7 @@ describe("before anything is touched", () => {
     expect([status, stderr]).toEqual([78, expect.stringContaining("is inside the database directory")]);
   });
 
-  test("--check-config reads the keep lists", async () => {
+  test("--check-config reports an invalid line in a keep list", async () => {
     rig.configure(9, [9]);
     const list = rig.path("server-9/keep.txt");
     writeFileSync(list, "v1\nthe old one/v2\n");
@@ -282,7 +284,7 @@ describe("before anything is touched", () => {
     });
   });
 
-  test("--check-config names each command of server.yaml that cannot start, and it starts all the same", async () => {
+  test("--check-config warns about each hook in server.yaml that cannot be started", async () => {
     rig.configure(9, [9]);
     const file = rig.path("server-9/config/server.yaml");
     const good = rig.script("exit 0");
@@ -319,7 +321,7 @@ directories:
     ]);
   });
 
-  test("--check-config says which directory is not there, and where it is named", async () => {
+  test("--check-config reports a missing image directory and the file that configures it", async () => {
     rig.configure(9, [9]);
     rmSync(rig.rootOf(9), { recursive: true });
     expect(await run(9, ["--check-config"])).toMatchObject({
@@ -335,7 +337,7 @@ directories:
   });
 });
 
-test("the clock of --override-clock is the one that uploads are judged by, also after a step", async () => {
+test("validates upload timestamps against the --override-clock offset, and follows changes to it", async () => {
   rig.configure(5, [5]);
   const file = rig.path("offset");
   writeFileSync(file, "yesterday");
@@ -355,14 +357,14 @@ test("the clock of --override-clock is the one that uploads are judged by, also 
   await rig.stop(5);
 });
 
-test("48 descriptors are enough to start", async () => {
+test("starts with a limit of 48 file descriptors", async () => {
   rig.configure(7, [7]);
   const instead = 'ulimit -n 48; node=$1; shift 2; exec "$node" "$0" "$@"';
   await rig.startUnder(["sh", "-c", instead, SERVER], 7);
   expect(await rig.stop(7)).toBe(0);
 });
 
-test("a port and a database that are in use: a status each, and the first server stays", async () => {
+test("exits with distinct statuses when the port or the database is in use, without disturbing the first server", async () => {
   rig.configure(1, [1]);
   await rig.start(1);
   rig.configure(2, [2]);
@@ -376,17 +378,17 @@ test("a port and a database that are in use: a status each, and the first server
   expect(await rig.stop(1, "SIGINT")).toBe(0);
 });
 
-test("the log is objects with names that stay; the status page counts what moved, also after a kill", async () => {
+test("logs JSON events with stable names, and keeps transfer counters across a kill", async () => {
   rig.configure(3, [3, 4]);
   rig.configure(4, [3, 4]);
   await Promise.all([rig.start(3), rig.start(4)]);
   const source = rig.path("source");
   mkdirSync(source);
-  // Blocks that differ: equal ones would be fetched once and linked.
+  // Use random content, because identical blocks would be fetched only once.
   writeFileSync(`${source}/a`, randomBytes(100_000));
   const sent = await rig.sync("--replace", `${source}:/site/current`, rig.addressOf(3));
   expect(sent.status).toBe(0);
-  await until("both have it", async () => (await rig.bytesOf(4, "fetched")) === 100_000);
+  await until("both servers have the image", async () => (await rig.bytesOf(4, "fetched")) === 100_000);
   const lines = rig
     .logOf(3)
     .trim()
@@ -402,7 +404,7 @@ test("the log is objects with names that stay; the status page counts what moved
     version: expect.stringMatching(/^[0-9]/),
   });
   await until("the counters are on the disk", () => {
-    const counted = "\x1a\x00\x01\x86\xa0"; // 100,000 in CBOR
+    const counted = "\x1a\x00\x01\x86\xa0"; // The number 100,000 in CBOR.
     return readFileSafely(rig.path("server-3/db/transfer")).includes(counted);
   });
   await rig.stop(3, "SIGKILL");
@@ -410,7 +412,7 @@ test("the log is objects with names that stay; the status page counts what moved
   expect(await rig.page(3)).toMatchObject({ transfer: { fetched: { bytes: 100_000 } } });
 });
 
-test("a key that is added or taken away counts at once, and a file with a mistake changes nothing", async () => {
+test("applies added and removed keys without a restart, and keeps the old keys when the file has an error", async () => {
   const keys = newKeyPair("late");
   writeFileSync(rig.path("late"), keys.private, { mode: 0o600 });
   rig.configure(5, [5]);
@@ -427,11 +429,11 @@ test("a key that is added or taken away counts at once, and a file with a mistak
     );
   const master = rig.path("server-5/config/master.key");
   writeFileSync(master, "");
-  await until("our key has gone", async () => (await upload()).status === 3);
+  await until("the removed key is rejected", async () => (await upload()).status === 3);
   appendFileSync(master, `${keys.public}\n`);
-  await until("the new key counts", async () => (await upload()).status === 0);
+  await until("the new key is accepted", async () => (await upload()).status === 0);
   writeFileSync(master, `${keys.public}\nnonsense\n`);
-  await until("the mistake was seen", () => rig.logOf(5).includes("keys_kept"));
+  await until("the error is logged", () => rig.logOf(5).includes("keys_kept"));
   expect((await upload()).status).toBe(0);
 }, 60_000);
 

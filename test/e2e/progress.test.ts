@@ -1,4 +1,7 @@
-/** How far an upload is on the servers, and which of them lack the image at its end. */
+/**
+ * Tests how the client reports the progress of an upload, and which servers are still missing the image when it is
+ * interrupted.
+ */
 import { randomBytes } from "node:crypto";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";
@@ -13,7 +16,7 @@ beforeAll(async () => {
   await build();
   rig = await Rig.create("127.0.101");
   for (const server of [1, 2]) {
-    rig.configure(server, [1, 2, 3]); // the third one is down
+    rig.configure(server, [1, 2, 3]); // Server 3 is never started.
     writeFileSync(rig.path(`server-${server}`, "config/server.yaml"), "download-rate: 1MB\n");
     await rig.start(server);
   }
@@ -28,7 +31,7 @@ const words = (path: string, ...more: readonly string[]) => [
   rig.addressOf(1),
 ];
 
-test("the share of the new data grows to all, in lines without control characters", async () => {
+test("prints an increasing percentage in progress lines that contain no control characters", async () => {
   const { status, stderr } = await rig.client(words("/site/lines", "--print-progress", "1s"));
   expect(status, stderr).toBe(0);
   const shares = [...stderr.matchAll(/^Progress of .*: (\d+)% of the new data is on the servers \(/gm)];
@@ -40,8 +43,8 @@ test("the share of the new data grows to all, in lines without control character
   expect(stderr).not.toMatch(/[\u0000-\u0009\u000b-\u001f\u007f]/);
 });
 
-test("JSON has the percent of the servers together", async () => {
-  writeFileSync(`${source}/c`, randomBytes(3 * MEGABYTE)); // the rest is there already
+test("includes the combined percentage of all servers in JSON progress events", async () => {
+  writeFileSync(`${source}/c`, randomBytes(3 * MEGABYTE)); // The servers already have the other files.
   const { status, stdout } = await rig.client(words("/site/json", "--json", "--print-progress", "1s"));
   expect(status, stdout).toBe(0);
   const rows = stdout
@@ -52,14 +55,14 @@ test("JSON has the percent of the servers together", async () => {
   expect(told.filter((percent) => percent !== null && percent > 0 && percent <= 100)).not.toEqual([]);
 });
 
-test("after a signal the last lines name the servers that lack the image, and how much each has", async () => {
+test("lists the servers that are missing the image, with their progress, after SIGTERM", async () => {
   writeFileSync(`${source}/d`, randomBytes(20 * MEGABYTE));
   const client = rig.spawnClient(words("/site/ended", "--print-progress", "1s"));
   let told = "";
   let isEnded = false;
   client.stderr?.on("data", (bytes: Buffer) => {
     told += bytes.toString();
-    // A second signal would end it at once.
+    // Send only one signal, because a second would make the client exit immediately.
     if (!isEnded && /: [1-9]\d*% of the new data/.test(told)) isEnded = client.kill("SIGTERM");
   });
   const { stderr } = await endOf(client);

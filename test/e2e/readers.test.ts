@@ -1,4 +1,7 @@
-/** Applications in Node and Python read a directory of a real server while it is replaced. `test/system` has the long run. */
+/**
+ * Applications that use the Node and Python reader libraries read a real server's directory while it is replaced.
+ * `test/system` has a longer version of this test.
+ */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../adapters/built.ts";
 import { readThroughSwaps } from "../readers/swaps.ts";
@@ -12,7 +15,7 @@ beforeAll(async () => {
 });
 afterAll(() => rig.close());
 
-test("through eight versions applications read none mixed, miss no file, and are told of each", async () => {
+test("readers never see a mixed or missing file across eight replacements, and are notified of each version", async () => {
   const versions = Array.from({ length: 8 }, (_, at) => at + 1);
   const seen = await readThroughSwaps(rig, versions.length);
   for (const each of [seen.node, seen.python]) {

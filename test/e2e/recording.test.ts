@@ -1,4 +1,7 @@
-/** The last minutes of real servers, done again by the simulator: what a report of a user has to be good for. */
+/**
+ * Replays recordings of real servers in the simulator. The recording in a user's bug report must reproduce the crash
+ * without leaking file contents or keys.
+ */
 import { execFile } from "node:child_process";
 import {
   copyFileSync,
@@ -48,7 +51,7 @@ function sim(...words: readonly string[]): Promise<Ended> {
   });
 }
 
-/** The 32 bytes of it, which end the line of the key. */
+/** Returns the raw public key, which is the last 32 bytes of the OpenSSH key blob. */
 function publicKeyOf({ publicKey }: Rig): Buffer {
   return Buffer.from(publicKey.split(" ")[1] ?? "", "base64").subarray(-32);
 }
@@ -60,19 +63,22 @@ function source(name: string): string {
   return folder;
 }
 
-/** Everything that stands in a recording, as text: names are not compressed in any other way. */
+/**
+ * Returns the decompressed contents of a recording as text. The format has no other compression, so names appear
+ * literally.
+ */
 function contentOf(file: string): string {
   return parseRecording(readFileSync(file))
     .parts.map((part) => inflateRawSync(part).toString("latin1"))
     .join("\n");
 }
 
-test("a server that ended on a bug has written what leads to the same bug on another machine", async () => {
+test("a crashed server writes a recording that reproduces the same crash on another machine", async () => {
   const planted = await plantedServer(rig.path("planted"), BUG);
   for (const each of [1, 2, 3]) rig.configure(each, [1, 2, 3]);
   await Promise.all([rig.start(1), rig.start(2)]);
   await rig.startUnder(["sh", "-c", `node=$1; shift 2; exec "$node" ${planted} "$@"`, "sh"], 3);
-  // Whether a client waits for a server that has ended is another question.
+  // Do not wait for these clients: their behaviour after a server crash is not under test here.
   const clients = [1, 3].map((server) =>
     rig.spawnClient(
       rig.signed(
@@ -83,7 +89,7 @@ test("a server that ended on a bug has written what leads to the same bug on ano
       ),
     ),
   );
-  await until("server 3 ends", () => rig.logOf(3).includes('"crashed"'));
+  await until("server 3 crashes", () => rig.logOf(3).includes('"crashed"'));
   for (const client of clients) client.kill("SIGKILL");
   expect(await rig.stop(3)).toBe(70);
 
@@ -120,13 +126,13 @@ test("a server that ended on a bug has written what leads to the same bug on ano
   expect(content).not.toContain(publicKeyOf(rig).toString("hex"));
 }, 240_000);
 
-test("SIGUSR2 writes a recording, of which the newest three are kept", async () => {
+test("writes a recording on SIGUSR2 and keeps only the newest three", async () => {
   const before = existsSync(rig.path("server-1/db/recordings")) ? recordingsOf(1) : [];
   expect(before).toEqual([]);
   const written = (): number => rig.logOf(1).split('"event":"recorded"').length - 1;
   for (let count = 1; count <= 4; count++) {
     process.kill(rig.pidOf(1), "SIGUSR2");
-    await until("it is written", () => written() === count);
+    await until("the recording is written", () => written() === count);
   }
   const kept = recordingsOf(1);
   expect(kept.length).toBe(3);
@@ -137,15 +143,15 @@ test("SIGUSR2 writes a recording, of which the newest three are kept", async () 
   expect(replayed.stdout).toContain("The server did not crash.");
 }, 60_000);
 
-test("a folder in which nothing can be written stops no server", async () => {
+test("keeps running when the recordings directory cannot be written", async () => {
   const folder = rig.path("server-2/db/recordings");
-  writeFileSync(folder, "no folder");
+  writeFileSync(folder, "not a directory");
   process.kill(rig.pidOf(2), "SIGUSR2");
-  await until("the log says so", () => rig.logOf(2).includes(`${folder} cannot be written`));
+  await until("the error is logged", () => rig.logOf(2).includes(`${folder} cannot be written`));
   expect(await rig.page(2)).toMatchObject({ hostname: "n2" });
 }, 60_000);
 
-test("--record writes the whole run, and leaves other files alone", async () => {
+test("--record captures the whole run, and refuses to overwrite a file that is not a recording", async () => {
   await rig.stop(2);
   rig.configure(2, [2]);
   const file = rig.path("run");

@@ -12,7 +12,10 @@ let rig: Rig;
 let tunnel: Proxy;
 let userKey: string;
 
-/** The user may read everything on server 1, only `site` on server 2, and nothing on server 3. Server 4 is in mode `mixed`. */
+/**
+ * The user may read everything on server 1, only `site` on server 2, and nothing on server 3. Server 4 runs in mixed
+ * mode.
+ */
 beforeAll(async () => {
   await build();
   rig = await Rig.create("127.0.137");
@@ -51,7 +54,7 @@ test("--confirm all succeeds through a port forward", async () => {
   });
 });
 
-test("each server applies its own configuration to the user's keys", async () => {
+test("each server behind a relay applies its own access rules to the user's keys", async () => {
   const view = async (...more: readonly string[]): Promise<readonly string[]> =>
     rowsOf(await client(userKey, "status", "--json", ...more))
       .filter(({ type }) => type === "server")
@@ -62,7 +65,7 @@ test("each server applies its own configuration to the user's keys", async () =>
   expect(secret).toEqual(["1 /secret/a", "2 may_not_read", "3 key_not_allowed"]);
 });
 
-test("a relay never lends its cluster key to a requester without a user key", async () => {
+test("a relay never uses its cluster key on behalf of a requester without a user key", async () => {
   const address = `${rig.addressOf(2)}:${rig.port}` as Address;
   const path = printRelayRequest({ address, machine: null, pages: ["/list-dir/secret"], isRetry: false });
   const plaintext = await rig.answer(4, path);

@@ -1,4 +1,7 @@
-/** A client that reaches a real cluster at one address only: a port forward or a load balancer. */
+/**
+ * Tests a client that can reach a real cluster at only one address, such as a port forward or a load balancer, and
+ * queries the other servers through a relay.
+ */
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
@@ -42,7 +45,7 @@ function sync(entry: Proxy | undefined, environment: Environment, ...more: reado
   return rig.client(rig.signed("sync", ...words), environment);
 }
 
-/** By host name: the state, and the relay if there was one. */
+/** Runs a command and returns its exit status and one `HOSTNAME STATE RELAY` line per server. */
 async function statesOf(command: string, entry: Proxy | undefined, environment: Environment) {
   const ended = await rig.client([command, "-d", PATH, "--json", entry?.address ?? ""], environment);
   const servers = rowsOf(ended).filter(({ type }) => type === "server");
@@ -79,7 +82,7 @@ test("--confirm all and status reach every server through a load balancer", asyn
   });
 });
 
-test("history counts relayed servers and says so, and diff reads its indexes from the reachable one", async () => {
+test("history counts relayed servers and names the relay, and diff reads indexes from the reachable server", async () => {
   const run = (command: string) =>
     rig.client([command, "-d", PATH, tunnel?.address ?? ""], divertDirectConnections(rig));
   const [history, diff] = await Promise.all([run("history"), run("diff")]);
@@ -95,7 +98,7 @@ test("audit does not report ok when every address leads to the first server", as
   });
 });
 
-test("the relay refuses other pages, unlisted addresses and chained requests", async () => {
+test("the relay rejects disallowed pages, unlisted addresses and chained requests", async () => {
   const statusOf = async (to: string, page: string): Promise<number> =>
     (await rig.answer(1, `/relay/?to=${to}&page=${encodeURIComponent(page)}`)).status;
   expect(await statusOf(addressOf(2), "/status/")).toBe(200);
@@ -114,7 +117,7 @@ test("a server that is down stays unconfirmed when its address leads to another 
   expect(states).toHaveLength(3);
 });
 
-test("history and rollback name silent servers instead of denying that versions exist", async () => {
+test("history and rollback name unresponsive servers instead of reporting that no version exists", async () => {
   await rig.stop(2);
   const words = ["-d", "/site/other", "--json", addressOf(1)];
   const [history, rollback] = await Promise.all([

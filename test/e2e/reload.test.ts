@@ -1,4 +1,4 @@
-/** A real server whose configuration changes under it: SIGHUP, and what is seen from outside. */
+/** Changes the configuration of a running server, sends SIGHUP, and checks the externally visible result. */
 import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { spawn } from "node:child_process";
 import { afterAll, beforeAll, expect, test } from "vitest";
@@ -25,7 +25,7 @@ type Problem = { readonly about: string; readonly what: string };
 const problemsOf = async (server: number): Promise<readonly Problem[]> =>
   (await page<{ problems: readonly Problem[] }>(server, "/status/")).problems;
 
-/** Adds `/late` to a server's configuration. */
+/** Adds the base directory `/late` to a server's configuration. */
 function addLate(server: number): void {
   mkdirSync(rig.rootOf(server, "late"), { recursive: true });
   const text = readFileSync(yaml(server, "site"), "utf8");
@@ -38,7 +38,7 @@ function source(name: string, bytes = 100_000): string {
   return rig.path(name);
 }
 
-test("directories come, change and go without a restart, and come again with all that they had", async () => {
+test("adds, changes and removes base directories without a restart, and restores a re-added one from disk", async () => {
   for (const each of [1, 2]) rig.configure(each, [1, 2]);
   await Promise.all([rig.start(1), rig.start(2)]);
   const upload = (how: string, name: string, path: string) =>
@@ -47,10 +47,11 @@ test("directories come, change and go without a restart, and come again with all
 
   for (const each of [1, 2]) addLate(each);
   for (const each of [1, 2]) reload(each);
-  for (const each of [1, 2]) await until("it is served", async () => (await keysOf(each)).includes("late"));
+  for (const each of [1, 2])
+    await until("the new base directory is served", async () => (await keysOf(each)).includes("late"));
   expect((await upload("--replace", "one", "/late/x")).status).toBe(0);
   const file = rig.rootOf(2, "late/x/file");
-  await until("both have it", () => existsSync(file));
+  await until("both servers have the image", () => existsSync(file));
 
   for (const each of [1, 2])
     writeFileSync(
@@ -58,7 +59,7 @@ test("directories come, change and go without a restart, and come again with all
       readFileSync(yaml(each, "late"), "utf8").replace("only: false", "only: true"),
     );
   for (const each of [1, 2]) reload(each);
-  await until("it is append-only", async () =>
+  await until("the base directory is append-only", async () =>
     JSON.stringify(await rig.page(1, "/configs/")).includes('"late":{"append_only":true'),
   );
   expect((await upload("--replace", "two", "/late/x")).stderr).toContain(
@@ -67,24 +68,27 @@ test("directories come, change and go without a restart, and come again with all
 
   renameSync(yaml(1, "late"), rig.path("late.yaml"));
   reload(1);
-  await until("it is gone", async () => !(await keysOf(1)).includes("late"));
+  await until("the base directory is removed", async () => !(await keysOf(1)).includes("late"));
   expect(await rig.page(1, "/base-dirs/")).not.toHaveProperty("/late");
-  expect(readFileSync(rig.rootOf(1, "late/x/file")).length).toBe(100_000); // what is on the disk stays
+  expect(readFileSync(rig.rootOf(1, "late/x/file")).length).toBe(100_000); // The files stay on disk.
   renameSync(rig.path("late.yaml"), yaml(1, "late"));
   reload(1);
-  await until("it has what it had", async () => "/late" in (await page<object>(1, "/base-dirs/")));
+  await until(
+    "the base directory is restored",
+    async () => "/late" in (await page<object>(1, "/base-dirs/")),
+  );
   expect(await rig.page(1, "/list-dir/late")).toMatchObject({ x: {} });
   expect(await rig.bytesOf(1, "fetched")).toBe(100_000);
 }, 60_000);
 
-test("a mistake in one file changes nothing, and is said in the log and on the status page until it is mended", async () => {
+test("keeps the old configuration when one file is invalid, and reports the error until it is fixed", async () => {
   rig.configure(3, [3]);
   await rig.start(3);
   addLate(3);
   const sound = readFileSync(yaml(3, "site"), "utf8");
   writeFileSync(yaml(3, "site"), sound.replace("num-levels: 1", "num-levels: none"));
   reload(3);
-  await until("the mistake was seen", () => rig.logOf(3).includes("configuration_kept"));
+  await until("the error is logged", () => rig.logOf(3).includes("configuration_kept"));
   const [problem, ...more] = await problemsOf(3);
   expect(problem).toEqual({
     about: "configuration",
@@ -92,35 +96,35 @@ test("a mistake in one file changes nothing, and is said in the log and on the s
     what: expect.stringContaining("site.yaml:3:13: "),
   });
   expect(more).toEqual([]);
-  expect(await keysOf(3)).toEqual(["site"]); // `late` waits, too
+  expect(await keysOf(3)).toEqual(["site"]); // The valid `late` file is not applied either.
   writeFileSync(yaml(3, "site"), sound);
   reload(3);
   await until("both are served", async () => (await keysOf(3)).length === 2);
   expect(await problemsOf(3)).toEqual([]);
 }, 60_000);
 
-test("a download of a directory that goes is ended: its client is told, and nothing of it stays", async () => {
+test("aborts a download, notifies the client and cleans up when its base directory is removed", async () => {
   rig.configure(4, [4]);
   addLate(4);
   await rig.start(4);
   const from = source("large", 200_000_000);
   const ended = rig.sync("--append", `${from}:/late/x`, rig.addressOf(4));
   const names = (): readonly string[] => readdirSync(rig.rootOf(4, "late"));
-  await until("it is being written", () => names().some((name) => name.startsWith(".tmp.")));
+  await until("the stage exists", () => names().some((name) => name.startsWith(".tmp.")));
   rmSync(yaml(4, "late"));
   reload(4);
   const { status, stderr } = await ended;
   expect([status, stderr]).toEqual([3, expect.stringContaining(NOT_CONFIGURED)]);
-  await until("nothing of it stays", () => names().length === 0);
+  await until("the stage is deleted", () => names().length === 0);
   const left = readdirSync(rig.path("server-4/db/signatures/late"));
   expect(left).toEqual([]);
   expect(rig.logOf(4)).toContain('"reason":"no_config"');
 }, 60_000);
 
-test("a server whose directory names a key that is not there starts, and says so until it is", async () => {
+test("starts when a configured upload key is missing, and reports a problem until the key file exists", async () => {
   rig.configure(5, [5], { site: { more: "upload-keys: [robot]\n" } });
   await rig.start(5);
-  await until("it is said", async () => (await problemsOf(5)).length === 1);
+  await until("the missing key is reported", async () => (await problemsOf(5)).length === 1);
   expect(await problemsOf(5)).toMatchObject([{ about: "upload-keys of site" }]);
   expect(rig.logOf(5)).toContain("missing key file keys/robot.key");
   const own = ["-c", rig.path("server-5/config"), "--override-machine-id", "f".repeat(32)];
@@ -134,18 +138,18 @@ test("a server whose directory names a key that is not there starts, and says so
   const folder = rig.path("server-5/config/keys");
   mkdirSync(folder);
   writeFileSync(`${folder}/robot.key`, `${rig.publicKey}\n`);
-  await until("it is there", async () => (await problemsOf(5)).length === 0);
+  await until("the key is loaded", async () => (await problemsOf(5)).length === 0);
   expect((await check()).status).toBe(0);
 }, 60_000);
 
-test("a configuration folder that goes takes neither images nor peers nor keys with it", async () => {
+test("keeps its images, peers and keys when the configuration directory disappears", async () => {
   rig.configure(6, [6]);
   await rig.start(6);
   const upload = (name: string) => rig.sync("--replace", `${source(name)}:/site/x`, rig.addressOf(6));
   expect((await upload("before")).status).toBe(0);
   const folder = rig.path("server-6/config");
   renameSync(folder, `${folder}.away`);
-  await until("it is noticed", async () => (await problemsOf(6)).length === 2);
+  await until("the missing directory is reported", async () => (await problemsOf(6)).length === 2);
   reload(6);
   await until("the reload is refused", () => rig.logOf(6).includes("configuration_kept"));
   expect((await problemsOf(6)).map(({ about }) => about)).toContain("configuration");
@@ -153,15 +157,15 @@ test("a configuration folder that goes takes neither images nor peers nor keys w
   expect((await upload("meanwhile")).status).toBe(0);
   renameSync(`${folder}.away`, folder);
   reload(6);
-  await until("all is well", async () => (await problemsOf(6)).length === 0);
+  await until("the problems are resolved", async () => (await problemsOf(6)).length === 0);
 }, 60_000);
 
-test("a reload that is asked for while the server starts is done, and no signal opens a debugger", async () => {
+test("applies a reload requested during startup, and does not open the Node debugger on SIGUSR1", async () => {
   rig.configure(8, [8]);
   const begun = rig.start(8);
   const caught = () =>
     /^SigCgt:\s*\w*[13579bdf]$/m.test(readFileSync(`/proc/${rig.pidOf(8)}/status`, "utf8"));
-  await until("it listens for SIGHUP", caught);
+  await until("the server has a SIGHUP handler", caught);
   addLate(8);
   reload(8);
   await begun;
@@ -169,5 +173,6 @@ test("a reload that is asked for while the server starts is done, and no signal 
   for (const signal of ["SIGUSR1", "SIGUSR2"] as const) process.kill(rig.pidOf(8), signal);
   expect(await keysOf(8)).toContain("late");
   expect(await rig.stop(8)).toBe(0);
-  expect(rig.logOf(8)).not.toContain("Debugger"); // which a thread of its own writes, soon
+  // Check last, because Node prints this message asynchronously from another thread.
+  expect(rig.logOf(8)).not.toContain("Debugger");
 }, 60_000);

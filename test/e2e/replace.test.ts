@@ -1,4 +1,7 @@
-/** Replacing: what is unchanged keeps its inode, only what changed travels, and readers see one version. */
+/**
+ * Tests `sync --replace`: unchanged files keep their inodes, only changed data is transferred, and readers always see a
+ * single version.
+ */
 import {
   closeSync,
   existsSync,
@@ -43,7 +46,7 @@ async function replace(source: string, name: string): Promise<void> {
   );
 }
 
-test("a replace of one per cent moves that, keeps the other inodes, and takes away what is gone", async () => {
+test("transfers only the changed 1% of files, keeps the other inodes, and removes deleted files", async () => {
   const source = rig.path("pages");
   mkdirSync(source);
   for (let file = 0; file < 300; file++) writeFileSync(`${source}/f${file}`, randomBytes(10_000));
@@ -69,7 +72,7 @@ test("a replace of one per cent moves that, keeps the other inodes, and takes aw
   }
 });
 
-test("a tree that was deleted by hand on all servers is back when an upload of it has ended", async () => {
+test("re-uploading restores a tree that was manually deleted on all servers", async () => {
   const source = rig.path("deleted");
   mkdirSync(source);
   writeFileSync(`${source}/a`, "here");
@@ -84,7 +87,7 @@ test("a tree that was deleted by hand on all servers is back when an upload of i
   );
 });
 
-/** Between two looks: a reader without rest takes a processor, which the servers then lack. */
+/** Pause between reads, because a busy-looping reader would starve the servers of CPU. */
 const REST_MS = 2;
 
 const READER = `
@@ -127,7 +130,7 @@ const OPTIONS = {
   json: false,
 };
 
-test("during thirty replaces a reader by descriptor sees one version, and one by path never misses it", async () => {
+test("readers never see a mixed version by descriptor, or a missing file by path, across thirty replaces", async () => {
   const source = rig.path("versions");
   const write = (version: number) => {
     for (let file = 0; file < 50; file++) writeFileSync(`${source}/f${file}`, `version ${version}`);
@@ -142,7 +145,7 @@ test("during thirty replaces a reader by descriptor sees one version, and one by
     worker.once("message", done);
     worker.once("error", fail);
   });
-  // The client's own code in this process: thirty starts of Node would take most of the time.
+  // Run the client in this process, because starting Node thirty times would dominate the test's duration.
   const { keys } = findPrivateKeys({ files: [rig.keyFile], variables: [] }, {});
   for (let version = 1; version <= 30; version++) {
     write(version);
@@ -163,7 +166,7 @@ test("during thirty replaces a reader by descriptor sees one version, and one by
   expect({ mixed, missing }).toEqual({ mixed: 0, missing: 0 });
 }, 200_000);
 
-test("a program that has opened the directory before a replace reads on in the version it has opened", async () => {
+test("a process that opened the directory before a replace keeps reading the old version", async () => {
   const source = rig.path("held");
   mkdirSync(source);
   writeFileSync(`${source}/a`, "old");

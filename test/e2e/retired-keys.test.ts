@@ -1,4 +1,4 @@
-/** A key that is taken away: it uploads nothing more, and a new server still gets what it has signed. */
+/** A retired key can no longer upload, but new servers still accept the images that it signed before its retirement. */
 import { existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../adapters/built.ts";
@@ -15,7 +15,7 @@ afterAll(() => rig.close());
 const DAY_MS = 86_400_000;
 const dayOf = (ms: number): string => new Date(ms).toISOString().slice(0, 10).replaceAll("-", "");
 
-/** Takes the master key of a server away; with a date it is retired. */
+/** Removes a server's master key. If a date is given, lists the key as retired from that date. */
 function retire(server: number, until: string | null): void {
   writeFileSync(rig.path(`server-${server}/config/master.key`), "");
   if (until === null) return;
@@ -24,7 +24,7 @@ function retire(server: number, until: string | null): void {
   writeFileSync(`${folder}/master.key`, `expiry-time="${until}Z" ${rig.publicKey}\n`);
 }
 
-test("a new server accepts images of a retired key, but not if it was retired before it signed them or its line is gone", async () => {
+test("a new server accepts an image from a retired key only if the key is still listed and signed it before retiring", async () => {
   for (const each of [1, 2, 3, 4]) rig.configure(each, [1, 2, 3, 4]);
   await rig.start(1);
   mkdirSync(rig.path("source"));
@@ -33,18 +33,18 @@ test("a new server accepts images of a retired key, but not if it was retired be
     rig.sync("--append", `${rig.path("source")}:/site/${name}`, rig.addressOf(1));
   expect((await upload("old")).status).toBe(0);
 
-  retire(1, dayOf(Date.now() + DAY_MS)); // a date of today would be this morning
+  retire(1, dayOf(Date.now() + DAY_MS)); // Today's date would mean the past midnight.
   await until(
-    "the key uploads nothing more",
+    "the retired key is rejected",
     async () => (await upload(`new${performance.now()}`)).status === 3,
   );
   retire(2, dayOf(Date.now() + DAY_MS));
   retire(3, dayOf(Date.now() - DAY_MS));
   retire(4, null);
   await Promise.all([2, 3, 4].map((each) => rig.start(each)));
-  await until("the new server has it", () => existsSync(rig.rootOf(2, "site/old/file")));
+  await until("the new server has the image", () => existsSync(rig.rootOf(2, "site/old/file")));
   for (const each of [3, 4]) {
-    await until("the others refuse it", () => rig.logOf(each).includes("upload-keys of site"));
+    await until("the other servers reject the image", () => rig.logOf(each).includes("upload-keys of site"));
     expect(existsSync(rig.rootOf(each, "site/old"))).toBe(false);
   }
 }, 60_000);

@@ -1,4 +1,6 @@
-/** Uploads that are waiting for a stopped server of a closed cluster when it is removed from peers.txt. */
+/**
+ * Tests uploads that are waiting for a stopped server of a closed cluster when that server is removed from `peers.txt`.
+ */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../adapters/built.ts";
 import { closeServer, securePage } from "../rig/closed.ts";
@@ -14,7 +16,7 @@ beforeAll(async () => {
     closeServer(rig.configOf(server));
   }
   await rig.startAll(3);
-  // A plain sync waits only for peers that a server has seen.
+  // A sync without `--confirm` waits only for peers that a server has seen.
   for (const server of [1, 2])
     await until(`server ${server} knows the configuration of both peers`, async () => {
       const { body } = await securePage(rig.addressOf(server), rig.port, "/cluster/configs/");
@@ -23,7 +25,7 @@ beforeAll(async () => {
 });
 afterAll(() => rig.close());
 
-test("each client names the stopped server, and succeeds once it is removed", async () => {
+test("a waiting client names the stopped server, and succeeds once that server is removed from the peer list", async () => {
   const words = (name: string, ...more: readonly string[]): readonly string[] => {
     const source = plant(rig.path(name), { "index.html": name });
     return [
@@ -45,7 +47,7 @@ test("each client names the stopped server, and succeeds once it is removed", as
   });
   const haveReported = (): boolean =>
     clients.every(({ output }) => output.includes(`${stopped}: is not responding`));
-  // The assertion shows the output, which a timeout would not.
+  // Ignore the timeout, because the assertion below also prints the clients' output.
   await until("both report the wait", haveReported, 60_000).catch(() => {});
   expect(haveReported(), clients.map(({ output }) => output).join("\n")).toBe(true);
   for (const server of [1, 2]) rig.configure(server, [1, 2]);

@@ -1,4 +1,7 @@
-/** What a disk has lost on a server that runs: found by reading, told, and mended from another one. */
+/**
+ * Corrupts files on a running server, and checks that the scrub detects the damage, reports it and repairs it from a
+ * peer.
+ */
 import { closeSync, openSync, readdirSync, readFileSync, readSync, statSync, writeSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../adapters/built.ts";
@@ -9,15 +12,15 @@ import { ANY_TIME } from "../rig/since.ts";
 type Problem = { readonly about: string; readonly what: string };
 
 const OFTEN = ["--scrub-every", "1s"];
-const BIG = Array.from({ length: 30_000 }, (_, at) => String(at)).join(" "); // some blocks, none like another
-const MENDED_MS = 60_000; // a peer that was away is dialled again after up to 30 s
+const BIG = Array.from({ length: 30_000 }, (_, at) => String(at)).join(" "); // Several blocks, all different.
+const MENDED_MS = 60_000; // Reconnecting to a restarted peer can take up to 30 s.
 let rig: Rig;
 beforeAll(async () => {
   await build();
   rig = await Rig.create("127.0.71");
   for (const each of [1, 2]) rig.configure(each, [1, 2]);
   await Promise.all([rig.start(1, ...OFTEN), rig.start(2, ...OFTEN)]);
-  // The second has a file more, and links the others.
+  // The image v2 has one extra file, and shares the others with v1 through hard links.
   for (const [name, more] of [["v1"], ["v2", "more"]] as const) {
     const source = plant(rig.path(name), {
       big: BIG,
@@ -35,7 +38,7 @@ const problemsOf = async (server: number): Promise<readonly Problem[]> =>
 const fileOf = (server: number, path: string): string => `${rig.rootOf(server)}/${path}`;
 const inodeOf = (server: number, path: string): number => statSync(fileOf(server, path)).ino;
 
-/** One bit, without a word to anybody. */
+/** Silently flips one bit of a file. */
 function flip(path: string, offset: number): void {
   const file = openSync(path, "r+");
   const byte = new Uint8Array(1);
@@ -44,7 +47,7 @@ function flip(path: string, offset: number): void {
   closeSync(file);
 }
 
-/** The index of the image of which it says something, by its bytes. */
+/** Returns the path of the server's index file that contains `word`. */
 function indexOf(server: number, word: string): string {
   const folder = rig.path(`server-${server}`, "db/indexes");
   const names = readdirSync(folder, { recursive: true, encoding: "utf8" }).map((name) => `${folder}/${name}`);
@@ -59,20 +62,20 @@ const lines = (server: number, words: string): number =>
     .split("\n")
     .filter((line) => line.includes(words)).length;
 
-test("a bit of a file that two images share is told of both, and mended in both", {
+test("reports and repairs both images when a bit flips in a file that they share", {
   timeout: 120_000,
 }, async () => {
   expect(inodeOf(2, "v1/big")).toBe(inodeOf(2, "v2/big"));
   await rig.stop(1);
   flip(fileOf(2, "v1/big"), 70_000);
   expect(readFileSync(fileOf(2, "v2/big"), "latin1")).not.toBe(BIG);
-  await until("it is said of both", async () => (await problemsOf(2)).length === 2);
+  await until("both images are reported as damaged", async () => (await problemsOf(2)).length === 2);
   const told = await problemsOf(2);
   expect(told.map(({ about }) => about).toSorted()).toEqual(["damage of /site/v1", "damage of /site/v2"]);
   for (const { what } of told)
     expect(what).toContain("/big has different content: the server downloads it again");
   await rig.start(1, ...OFTEN);
-  await until("it is over", async () => (await problemsOf(2)).length === 0, MENDED_MS);
+  await until("the damage is repaired", async () => (await problemsOf(2)).length === 0, MENDED_MS);
   for (const name of ["v1", "v2"]) {
     expect(readFileSync(fileOf(2, `${name}/big`), "latin1")).toBe(BIG);
     expect(readFileSync(fileOf(2, `${name}/sub/small`), "latin1")).toBe("small");
@@ -81,11 +84,13 @@ test("a bit of a file that two images share is told of both, and mended in both"
   expect(lines(2, "image_damaged")).toBe(2);
 });
 
-test("a bit of an index is told, and the image is whole and served again", { timeout: 120_000 }, async () => {
+test("reports a corrupted index, repairs it from a peer, and serves the image again", {
+  timeout: 120_000,
+}, async () => {
   await rig.stop(1);
   const [rotten, sound] = [indexOf(2, "more"), readFileSync(indexOf(1, "more"))];
   flip(rotten, 100);
-  await until("it is said", async () => (await problemsOf(2)).length === 1);
+  await until("the damage is reported", async () => (await problemsOf(2)).length === 1);
   const [told] = await problemsOf(2);
   expect(told).toMatchObject({
     about: "damage of /site/v2",
@@ -93,15 +98,15 @@ test("a bit of an index is told, and the image is whole and served again", { tim
     what: expect.stringContaining("its index is missing"),
   });
   await rig.start(1, ...OFTEN);
-  await until("it is over", async () => (await problemsOf(2)).length === 0, MENDED_MS);
+  await until("the damage is repaired", async () => (await problemsOf(2)).length === 0, MENDED_MS);
   expect(readFileSync(rotten)).toEqual(sound);
-  expect(lines(2, "its index is missing")).toBe(2); // the mark, and the problem
-  // A server that has nobody else gets it from there.
+  expect(lines(2, "its index is missing")).toBe(2); // Logged as a trace event and as a problem.
+  // A new server whose only peer is the repaired server must get both images from it.
   await rig.stop(1);
   rig.configure(3, [2]);
   await rig.start(3);
   await until(
-    "a late server has both",
+    "the new server has both images",
     () => readdirSync(rig.rootOf(3)).filter((name) => !name.startsWith(".")).length === 2,
     MENDED_MS,
   );
@@ -109,9 +114,9 @@ test("a bit of an index is told, and the image is whole and served again", { tim
   await rig.stop(3);
 });
 
-test("an upload of what is damaged mends it, and ends when it is mended", { timeout: 120_000 }, async () => {
+test("re-uploading a damaged image repairs it before the client exits", { timeout: 120_000 }, async () => {
   flip(fileOf(2, "v1/sub/small"), 0);
-  await until("it is said", async () =>
+  await until("the damage is reported", async () =>
     (await problemsOf(2)).some(({ about }) => about === "damage of /site/v1"),
   );
   const sent = await rig.sync("--append", `${rig.path("v1")}:/site/v1`, "--confirm", "1", rig.addressOf(2));
@@ -119,11 +124,11 @@ test("an upload of what is damaged mends it, and ends when it is mended", { time
   expect(readFileSync(fileOf(2, "v1/sub/small"), "latin1")).toBe("small");
 });
 
-test("an upload finds and mends damage that no scrub has found yet, and ends after that", {
+test("re-uploading an image detects and repairs damage that no scrub has found yet", {
   timeout: 120_000,
 }, async () => {
   rig.configure(4, [4]);
-  await rig.start(4); // reads no image within the first hour
+  await rig.start(4); // By default, no scrub runs in the first hour.
   const upload = async (): Promise<void> => {
     const sent = await rig.sync("--append", `${rig.path("v1")}:/site/v1`, "--confirm", "1", rig.addressOf(4));
     expect(`${sent.stderr}${sent.status}`).toMatch(/0$/);

@@ -1,4 +1,7 @@
-/** Mistakes of an operator in a closed cluster: each is named by the server that has it, or by those that miss it, with what to do. */
+/**
+ * Misconfigures servers of a closed cluster, and checks that the affected server or its peers report each mistake
+ * together with a remedy.
+ */
 import { chmodSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
@@ -90,7 +93,7 @@ test.each([
   ],
   ["a clock that is a day off", CARELESS, () => "clocks of peers", CARELESS, /clock/],
 ])(
-  "a server names %s, on its status page and in its log",
+  "a server reports %s on its status page and in its log",
   async (_, server, aboutOf, other, says) => {
     const about = aboutOf(other);
     const isNamed = async (): Promise<boolean> =>

@@ -1,4 +1,4 @@
-/** What a server tells systemd: this test listens at the socket in its place. */
+/** Tests the server's sd_notify messages. The test takes the place of systemd and listens on `NOTIFY_SOCKET`. */
 import { closeSync } from "node:fs";
 import koffi from "koffi";
 import { afterAll, beforeAll, expect, test } from "vitest";
@@ -22,7 +22,7 @@ beforeAll(async () => {
 });
 afterAll(() => rig.close());
 
-/** Datagrams that have come since the last call, in lines. */
+/** Binds a Unix datagram socket. `lines` returns the lines received since its previous call. */
 function listen(path: string): { lines(): readonly string[]; close(): void } {
   const fd = Number(socketC(AF_UNIX, SOCK_DGRAM, 0));
   const address = addressOf(path) ?? new Uint8Array();
@@ -41,8 +41,9 @@ function listen(path: string): { lines(): readonly string[]; close(): void } {
   };
 }
 
-test("systemd hears of the start, a reload, work and the stop, and the watchdog while the server works", async () => {
-  // Nothing is read before the server answers: the socket is full by then, and the state must not be lost.
+test("notifies systemd of startup, status, reload and shutdown, and pings the watchdog only while running", async () => {
+  // We read nothing until the server is up. The socket buffer is full by then, and the server must not drop its state
+  // messages.
   const path = rig.path("notify");
   const manager = listen(path);
   const heard: string[] = [];
@@ -52,7 +53,7 @@ test("systemd hears of the start, a reload, work and the stop, and the watchdog 
   };
   rig.configure(1, [1]);
   await rig.startUnder(["env", `NOTIFY_SOCKET=${path}`, "WATCHDOG_USEC=30000"], 1);
-  await until("it is ready", hear("READY=1"));
+  await until("the server is ready", hear("READY=1"));
   expect(heard.filter((line) => /^(READY|STATUS)=/.test(line))).toEqual([
     "STATUS=starting: scanning its disks",
     "READY=1",
@@ -62,18 +63,18 @@ test("systemd hears of the start, a reload, work and the stop, and the watchdog 
 
   const source = plant(rig.path("source"), { file: "content" });
   expect((await rig.sync("--append", `${source}:/site/v1`, rig.addressOf(1))).status).toBe(0);
-  await until("the status follows", hear("STATUS=1 path"));
+  await until("the status is updated", hear("STATUS=1 path"));
 
   heard.length = 0;
   process.kill(rig.pidOf(1), "SIGSTOP");
   manager.lines();
-  await new Promise((done) => setTimeout(done, 500)); // longer than the watchdog waits
+  await new Promise((done) => setTimeout(done, 500)); // Longer than the watchdog timeout.
   expect(manager.lines()).toEqual([]);
   process.kill(rig.pidOf(1), "SIGCONT");
-  await until("the watchdog hears again", hear("WATCHDOG=1"));
+  await until("the watchdog pings resume", hear("WATCHDOG=1"));
 
   process.kill(rig.pidOf(1), "SIGHUP");
-  await until("it has loaded its configuration", hear("READY=1"));
+  await until("the server has reloaded its configuration", hear("READY=1"));
   expect(heard.indexOf("RELOADING=1")).toBeGreaterThanOrEqual(0);
   expect(heard.indexOf("RELOADING=1")).toBeLessThan(heard.indexOf("READY=1"));
 
@@ -83,13 +84,13 @@ test("systemd hears of the start, a reload, work and the stop, and the watchdog 
   manager.close();
 });
 
-test("a server starts also when the socket is gone", async () => {
+test("starts even when the notification socket does not exist", async () => {
   rig.configure(2, [2]);
   await rig.startUnder(["env", `NOTIFY_SOCKET=${rig.path("nowhere")}`], 2);
   expect(await rig.stop(2)).toBe(0);
 });
 
-test("a socket may have no file, and a path that is none gets nothing", () => {
+test("sends to an abstract socket, and sends nothing to an invalid socket path", () => {
   const name = `@ciruela-test-${process.pid}`;
   const manager = listen(name);
   expect(sendToPath(name, "READY=1")).toBe(true);

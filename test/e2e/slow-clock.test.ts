@@ -1,4 +1,7 @@
-/** A client whose clock is behind that of whoever signed last: what it changes counts all the same, and it is told. */
+/**
+ * Tests a client whose clock is behind the timestamp of the current version. Its change must still win, and it must
+ * print a warning.
+ */
 import { readFileSync, writeFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../adapters/built.ts";
@@ -15,7 +18,7 @@ beforeAll(async () => {
   await build();
   rig = await Rig.create("127.0.64");
   rig.writeFiles(1, [1], { site: {} }, { masterKeys: [rig.publicKey, rig.newKey("colleague").publicLine] });
-  signedAt = 2 * Math.floor(Date.now() / 2) + 200_000; // servers take what is dated up to five minutes ahead
+  signedAt = 2 * Math.floor(Date.now() / 2) + 200_000; // Servers accept timestamps up to five minutes in the future.
   const privateText = readFileSync(rig.keyFile, "utf8");
   const key = { file: rig.keyFile, privateText, publicLine: rig.publicKey };
   const db = rig.path("server-1/db");
@@ -36,30 +39,33 @@ test.each([
   ["patch", "-d", PATH, "--put", "LOCAL:/more"],
   ["sync", "--replace", `SOURCE:${PATH}`],
   ["upload", "--replace", "-d", "SOURCE"],
-])("%s signs later than what is there, and warns", async (command, ...words) => {
-  const own = words.map((word) =>
-    word.replace("LOCAL", rig.path("local")).replace("SOURCE", rig.path("source")),
-  );
-  const host = command === "upload" ? `${rig.addressOf(1)}:${PATH}` : rig.addressOf(1);
-  const ended = await rig.client(rig.signed(command, ...own, host), {
-    CIRUELA_EDITOR: editor,
-  });
-  expect(ended).toMatchObject({
-    status: 0,
-    stderr: expect.stringMatching(
-      /the newest signature is at least \S+ ahead of this machine's clock .*: either this clock is slow, or /,
-    ),
-  });
-  signedAt += 2; // the moment between them is left to the way back from a version
-  const state = readState(stateFile(rig.path("server-1/db"), PATH));
-  expect(state?.signatures.map(({ timestamp }) => timestamp)).toEqual([signedAt]);
-});
+])(
+  "%s signs with a timestamp later than the current version's, and warns about the clock",
+  async (command, ...words) => {
+    const own = words.map((word) =>
+      word.replace("LOCAL", rig.path("local")).replace("SOURCE", rig.path("source")),
+    );
+    const host = command === "upload" ? `${rig.addressOf(1)}:${PATH}` : rig.addressOf(1);
+    const ended = await rig.client(rig.signed(command, ...own, host), {
+      CIRUELA_EDITOR: editor,
+    });
+    expect(ended).toMatchObject({
+      status: 0,
+      stderr: expect.stringMatching(
+        /the newest signature is at least \S+ ahead of this machine's clock .*: either this clock is slow, or /,
+      ),
+    });
+    signedAt += 2; // The millisecond in between is reserved for a pre-signed rollback.
+    const state = readState(stateFile(rig.path("server-1/db"), PATH));
+    expect(state?.signatures.map(({ timestamp }) => timestamp)).toEqual([signedAt]);
+  },
+);
 
 test.each([
   ["put-file", "-s", "LOCAL", "-f", "/file"],
   ["patch", "--put", "LOCAL:/more"],
 ])(
-  "%s does not sign for the far date of another key, says so, and ends when it is refused",
+  "%s does not advance its timestamp past a far-future signature of an untrusted key, and is rejected",
   async (command, ...words) => {
     const own = words.map((word) => word.replace("LOCAL", rig.path("local")));
     const key = ["-i", rig.path("colleague"), "-d", FAR];

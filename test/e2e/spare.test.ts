@@ -1,4 +1,7 @@
-/** A real server makes the versions of a large image of its replaced trees. */
+/**
+ * Checks that a real server builds each new version of a large image from a spare tree, which is a replaced version
+ * that it recycles.
+ */
 import { existsSync, readdirSync, statSync, writeFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../adapters/built.ts";
@@ -14,7 +17,7 @@ beforeAll(async () => {
 });
 afterAll(() => rig.close());
 
-test("what was removed goes after its time, an unchanged folder moves on, and a start deletes the spare", async () => {
+test("trims a replaced tree to a spare, moves its unchanged directory into the next version, and deletes the spare on restart", async () => {
   const files = Array.from({ length: 1_000 }, (_, at) => [`still/${at}`, ""]);
   const source = plant(rig.path("source"), { ...Object.fromEntries(files), "flags/flag": "first" });
   const image = `${rig.rootOf(1)}/big`;

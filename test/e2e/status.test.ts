@@ -1,4 +1,4 @@
-/** `docs/reference/server.md` against a server that runs. */
+/** Checks the tables of `docs/reference/server.md` against the status pages and metrics of a running server. */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../adapters/built.ts";
 import { codeIn, tableBelow } from "../reference.ts";
@@ -18,7 +18,10 @@ beforeAll(async () => {
 });
 afterAll(() => rig.close());
 
-/** Names of members, those of objects with what they are in; what has names of its own is not opened. */
+/**
+ * Returns the dotted paths of all fields of a page. It does not descend into the objects listed in `closed`, whose keys
+ * are data.
+ */
 function membersOf(page: object, closed: readonly string[], before = ""): readonly string[] {
   return Object.entries(page).flatMap(([name, value]: [string, unknown]) => {
     const path = `${before}${name}`;
@@ -28,7 +31,7 @@ function membersOf(page: object, closed: readonly string[], before = ""): readon
   });
 }
 
-test("the members of /status/ are those of its table", async () => {
+test("/status/ has exactly the documented fields", async () => {
   const page = (await rig.page(1)) as object;
   const documented = tableBelow(PAGE, "Status").flatMap(([members]) => codeIn(members));
   expect(
@@ -37,13 +40,16 @@ test("the members of /status/ are those of its table", async () => {
   expect(page).toMatchObject({ state: "running", images: 1 });
 });
 
-test("the other pages are there, with the members of their table", async () => {
+test("serves every other documented endpoint, with only documented fields", async () => {
   const rows = tableBelow(PAGE, "Other endpoints").map(
     ([pages, , fields]) => [codeIn(pages), codeIn(fields)] as const,
   );
   const { pages } = (await rig.page(1, "/")) as { readonly pages: readonly string[] };
   expect(["/status/", ...rows.flatMap(([names]) => names)].toSorted()).toEqual(pages.toSorted());
-  await until("the second has it", async () => "/site" in ((await rig.page(2, "/base-dirs/")) as object));
+  await until(
+    "the second server has the image",
+    async () => "/site" in ((await rig.page(2, "/base-dirs/")) as object),
+  );
   for (const [names, members] of rows)
     for (const name of names) {
       const page = (await rig.page(2, name.replace("BASE", "site").replace("PATH", "site/v1"))) as object;
@@ -58,7 +64,7 @@ test("the other pages are there, with the members of their table", async () => {
     }
 });
 
-test("/metrics has the metrics of its table, and probes are answered", async () => {
+test("/metrics has exactly the documented metrics, and the health probes respond", async () => {
   const ask = (path: string) => fetch(`http://${rig.addressOf(1)}:${rig.port}${path}`);
   const answer = await ask("/metrics");
   expect(answer.headers.get("content-type")).toBe("text/plain; version=0.0.4; charset=utf-8");

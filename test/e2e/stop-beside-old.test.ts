@@ -1,4 +1,4 @@
-/** A version is dropped while a server of 0.6.12, which cannot cancel a download, is still downloading it. */
+/** Stops or supersedes a version while a 0.6.12 server, which cannot cancel a download, is still downloading it. */
 import { appendFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, beforeAll, beforeEach, expect, test } from "vitest";
@@ -41,7 +41,7 @@ const upload = (page: string): Promise<Ended> => rig.client(syncWords(page));
 const oldServes = (page: string): Promise<unknown> =>
   until(`0.6.12 serves ${page}`, () => old.tree(PATH)["/page"] === page, 30_000);
 
-/** Leaves a version in the check of our server, and at the given step on 0.6.12. */
+/** Starts an upload and leaves it blocked: in the check hook on our server, and at `step` on the 0.6.12 server. */
 async function beginRelease(page: string, step: "blocks" | "commit"): Promise<void> {
   writeFileSync(rig.path("slow"), "");
   old.holdAt = step;
@@ -56,7 +56,7 @@ async function beginRelease(page: string, step: "blocks" | "commit"): Promise<vo
   rmSync(rig.path("slow"));
 }
 
-test("release stop ends the download of 0.6.12, and the same image can be uploaded later", async () => {
+test("release stop ends the download on a 0.6.12 server, and the same image can be uploaded again later", async () => {
   await beginRelease("bad", "blocks");
   const stop = rig.client([...rig.signed("release", "stop", "-d", PATH), "-t", "30s", rig.addressOf(1)]);
   await expect.poll(() => rig.page(1, "/downloading/"), { timeout: 30_000 }).toEqual({});
@@ -70,10 +70,11 @@ test("release stop ends the download of 0.6.12, and the same image can be upload
   expect(await rig.page(1, "/deleted/")).not.toContainEqual([PATH, expect.any(String)]);
 }, 120_000);
 
-test("0.6.12 gets the upload that it rejected once it has finished the superseded version", async () => {
+test("a 0.6.12 server fetches an upload that it rejected as busy once it has finished the superseded version", async () => {
   await beginRelease("bad", "commit");
   await upload("fixed");
-  await until("0.6.12 has compared the digest", () => old.rejections.length >= 2, 30_000); // the client, and its own reconciliation
+  // One rejection is of the client's upload, and one comes from its own reconciliation.
+  await until("0.6.12 has compared the digest", () => old.rejections.length >= 2, 30_000);
   old.holdAt = null;
   await oldServes("fixed");
 }, 120_000);

@@ -1,6 +1,9 @@
 /**
- * Golden tests of the concise format on real servers and a real pseudo-terminal, and of the lines that scripts parse in the same cases.
- * The tests share one cluster and run in order: a failed deployment names the version that an earlier test left live.
+ * Golden tests of the client's concise output on a pseudo-terminal, and of the lines that scripts parse in the same
+ * situations.
+ *
+ * The tests share one cluster of real servers and must run in order: a failed deployment names the version that an
+ * earlier test left live.
  */
 import type { ChildProcess } from "node:child_process";
 import { mkdirSync, rmSync, writeFileSync } from "node:fs";
@@ -26,7 +29,8 @@ let rig: Rig;
 beforeAll(async () => {
   await build();
   rig = await Rig.create("127.0.235");
-  // A check rejects a version only when all three have started, so that every server reports the failure itself.
+  // The check hook rejects a version only after it has started on all three servers, so that each server reports its
+  // own failure.
   const check = rig.script(`
     while [ -e "${rig.path("hold")}" ]; do sleep 0.05; done
     [ -e "$CIRUELA_DIR/broken" ] || exit 0
@@ -49,7 +53,10 @@ beforeAll(async () => {
 }, TIMEOUT_MS);
 afterAll(() => rig.close());
 
-/** Replaces what depends on timing or on this machine. A server whose name lookup timed out is shown by its address. */
+/**
+ * Masks output that depends on timing or on this machine. Also replaces addresses, which the client prints when a name
+ * lookup times out.
+ */
 function normalise(text: string): string {
   return text
     .replaceAll(rig.path("build"), "./build")
@@ -95,7 +102,7 @@ function sync(files: Readonly<Record<string, string>>, ...more: readonly string[
   );
 }
 
-/** Runs a command whose check hooks are held until its output matches. */
+/** Runs a command, and blocks the servers' check hooks until its output matches `awaited`. */
 async function runHeld(mode: Mode, words: readonly string[], awaited: RegExp): Promise<Shown> {
   writeFileSync(rig.path("hold"), "");
   const client = start(mode, words);
@@ -109,7 +116,7 @@ async function runHeld(mode: Mode, words: readonly string[], awaited: RegExp): P
 }
 
 test(
-  "status says that an empty cluster is healthy",
+  "status reports an empty cluster as healthy",
   async () => {
     expect((await run("terminal", ["status", rig.addressOf(1)])).text).toMatchInlineSnapshot(`
     "Cluster: 3 of 3 servers reachable, traffic not encrypted
@@ -122,7 +129,7 @@ test(
 );
 
 test(
-  "a successful deployment",
+  "prints a summary with each server's state after a successful deployment",
   async () => {
     for (const mode of SCRIPT_MODES) {
       const { status, text } = await run(mode, sync({ page: mode }));
@@ -167,7 +174,7 @@ test(
 );
 
 test(
-  "a deployment that the check hook rejects",
+  "prints the hook's output and the live version when the check hook rejects a deployment",
   async () => {
     const everyServer = ["-m", rig.addressOf(2), rig.addressOf(3)];
     const { status, text, raw } = await run("terminal", sync({ broken: "" }, ...everyServer), {
@@ -195,7 +202,7 @@ test(
 );
 
 test(
-  "a failed canary rollout",
+  "prints the hook's output and the live version when a canary rollout fails",
   async () => {
     const { status, text, raw } = await run("terminal", sync({ unhealthy: "" }, "--canary", "1,all"), {
       NO_COLOR: "1",
@@ -252,7 +259,7 @@ test(
 );
 
 test(
-  "a deployment, status and history while a server is down",
+  "sync, status and history report a server that is down",
   async () => {
     await rig.stop(3);
     for (const mode of SCRIPT_MODES) {

@@ -1,4 +1,7 @@
-/** A server shows a version of a key that the user does not know: no command signs its files without a word. */
+/**
+ * When a server's version was signed by a key that the user does not trust, every command that would re-sign its files
+ * must warn or refuse.
+ */
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "vitest";
@@ -59,7 +62,7 @@ test.each([
   ["edit -f /readme", 3],
   ["patch --put LOCAL:/readme", 65],
 ])(
-  "%s is refused with --trusted-keys; without, it names the key, goes on, and adds none",
+  "%s refuses an untrusted signer with --trusted-keys, and otherwise warns without adding the key",
   async (command, status) => {
     const refused = await run(command, "--trusted-keys", mine, "--json");
     expect([refused.status, rowsOf(refused).at(-1)?.["reason"], there("readme")]).toEqual([
@@ -76,7 +79,7 @@ test.each([
 );
 
 test.each(["rollback", "release retry --to IMAGE"])(
-  "%s does the same for the version that it signs again",
+  "%s refuses or warns when the version that it re-signs has an untrusted signer",
   async (words) => {
     const image = rowsOf(await run("ls", "--json"))[0]?.["image"];
     const command = words.replace("IMAGE", String(image));
@@ -103,7 +106,7 @@ test.each(["rollback", "release retry --to IMAGE"])(
   },
 );
 
-test("--trusted-keys hides no version: the present one of another key is named, and is rolled back", async () => {
+test("history and diff report an untrusted current version under --trusted-keys, and rollback replaces it", async () => {
   await uploadBy(rig.key);
   const [image, price] = [String(rowsOf(await run("ls", "--json"))[0]?.["image"]), there("price")];
   await uploadBy(other);
@@ -118,7 +121,7 @@ test("--trusted-keys hides no version: the present one of another key is named, 
   expect(there("price")).toBe(price);
 });
 
-test("a canary release does the same for its way back", async () => {
+test("a canary rollout refuses or warns when its rollback target has an untrusted signer", async () => {
   const source = plant(rig.path("next"), { price: "next" });
   const words = ["--canary", "1,all", "--replace", `${source}:${PATH}`, rig.addressOf(1)];
   const refused = await rig.sync("--trusted-keys", mine, ...words);
@@ -127,7 +130,7 @@ test("a canary release does the same for its way back", async () => {
   expect(await rig.sync(...words)).toMatchObject({ status: 0, stderr: expect.stringContaining(named()) });
 });
 
-test("the line of the warning ends it, for readers too; a wrong line is named", async () => {
+test("adding the suggested line to trusted_keys silences the warning, and a malformed line is reported", async () => {
   writeFileSync(file, other.publicLine);
   expect((await run("ls")).stderr).toMatch(/trusted_keys:1:1: the line does not start[^]*by an unknown key/);
   writeFileSync(file, line);
@@ -135,10 +138,11 @@ test("the line of the warning ends it, for readers too; a wrong line is named", 
   expect((await run("ls", "--trusted-keys", file)).stderr).toContain("remove the hosts and the path");
   expect((await run(PUT)).stderr).not.toContain("warning");
   rmSync(file);
-  expect((await run("patch --remove /readme")).stderr).not.toContain("warning"); // the own key has signed that
+  // The user's own key signed this version.
+  expect((await run("patch --remove /readme")).stderr).not.toContain("warning");
 });
 
-test("what a key has signed after its expiry-time does not count", async () => {
+test("does not trust a signature made after the key's expiry-time", async () => {
   const dated = (date: string): string => `expiry-time="${date}Z" ${other.publicLine}`;
   const keys = plant(rig.path("keys"), { past: dated("20200101"), future: dated("29990101") });
   const late = await run("cat -f /price", "--trusted-keys", `${keys}/past`);
@@ -151,25 +155,25 @@ test("what a key has signed after its expiry-time does not count", async () => {
 
 async function editAtTerminal(
   ...answers: readonly string[]
-): Promise<{ status: number | null; shown: string }> {
+): Promise<{ status: number | null; output: string }> {
   const child = rig.spawnAtTerminal(
     rig.signed("edit", "-d", PATH, "-f", "/readme", rig.addressOf(1)),
     editor(),
   );
-  let shown = "";
-  child.stdout?.on("data", (bytes: Buffer) => (shown += bytes.toString()));
+  let output = "";
+  child.stdout?.on("data", (bytes: Buffer) => (output += bytes.toString()));
   const ended = new Promise<number | null>((done) => child.once("close", done));
   for (const [at, answer] of answers.entries()) {
-    await until("a question is asked", () => child.exitCode !== null || shown.split("[y/n]").length > at + 1);
+    await until("a prompt appears", () => child.exitCode !== null || output.split("[y/n]").length > at + 1);
     child.stdin?.write(`${answer}\n`);
   }
-  return { status: await ended, shown };
+  return { status: await ended, output };
 }
 
-test("edit asks about a new signer before the editor opens, and once", async () => {
+test("edit prompts about a new signer before opening the editor, and remembers the answer", async () => {
   const declined = await editAtTerminal("n");
-  expect(declined).toMatchObject({ status: 1, shown: expect.stringContaining(named()) });
-  expect([declined.shown.includes("Upload it"), existsSync(file), there("readme")]).toEqual([
+  expect(declined).toMatchObject({ status: 1, output: expect.stringContaining(named()) });
+  expect([declined.output.includes("Upload it"), existsSync(file), there("readme")]).toEqual([
     false,
     false,
     "first",
@@ -177,15 +181,18 @@ test("edit asks about a new signer before the editor opens, and once", async () 
   expect(await editAtTerminal("y", "y")).toMatchObject({ status: 0 });
   expect([readFileSync(file, "utf8"), there("readme")]).toEqual([`${line} mallory\n`, "changed"]);
   await uploadBy(other);
-  expect(await editAtTerminal("y")).toMatchObject({ status: 0, shown: expect.not.stringContaining("trust") });
+  expect(await editAtTerminal("y")).toMatchObject({
+    status: 0,
+    output: expect.not.stringContaining("trust"),
+  });
 }, 60_000);
 
-describe.runIf(canMount)("a mount", () => {
+describe.runIf(canMount)("mount commit", () => {
   let mounts: Mounts;
   beforeAll(() => void (mounts = new Mounts(rig, PATH, [1])));
   afterAll(() => mounts.close());
 
-  test("tells the signer at a commit, also of kept changes and of a newer version, and not after its own", async () => {
+  test("reports an untrusted signer for saved changes and after --redo, but not for the user's own version", async () => {
     const change = (name: string): void => writeFileSync(mounts.at("m", `/${name}`), name);
     await mounts.mount("m", "--write", "--commit-only");
     change("one");
@@ -212,7 +219,7 @@ describe.runIf(canMount)("a mount", () => {
 });
 
 test.each(["ls", "history", PUT])(
-  "%s refuses a key that is joined to another line of --trusted-keys, with that cause",
+  "%s explains that a key in --trusted-keys is ignored because a newline is missing before it",
   async (command) => {
     const keys = plant(rig.path("joined"), { keys: rig.publicKey.trim() + other.publicLine });
     const ended = await run(command, "--trusted-keys", `${keys}/keys`);

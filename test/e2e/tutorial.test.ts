@@ -13,7 +13,7 @@ import { finalScreen } from "../rig/screen.ts";
 import { CLIENT, SERVER } from "../rig/server.ts";
 
 const SUBNET = "127.0.239";
-/** The page tells the reader to wait a few seconds before some of these commands. The test repeats them instead. */
+/** The tutorial tells the reader to wait a few seconds before some of these commands. The test retries them instead. */
 const READ_ONLY = /^(?:cat web|ciruela (?:status|history) )/;
 const WAIT_MS = 90_000;
 
@@ -36,11 +36,15 @@ beforeAll(async () => {
 });
 
 afterAll(() => {
-  for (const shell of shells) shell.signal("SIGKILL"); // the process groups include the servers
+  // Each shell's process group includes the servers that it started.
+  for (const shell of shells) shell.signal("SIGKILL");
   return rig.close();
 });
 
-/** A `sh` block is one step without output. In a `console` block, each `$` line starts a step. */
+/**
+ * Parses the tutorial into steps. A `sh` block is one step without output; in a `console` block, each `$` line starts a
+ * step.
+ */
 function parseSteps(path: string): readonly Step[] {
   return pageOf(path, readFileSync(path, "utf8")).code.flatMap(({ language, text }): readonly Step[] => {
     if (language === null) return [];
@@ -57,16 +61,19 @@ function parseSteps(path: string): readonly Step[] {
 
 /** Masks the details that depend on timing. Image IDs depend only on content, so they must match. */
 function normalise(text: string): readonly string[] {
-  return text
-    .replaceAll(/^ {2}\S+ +(?:not confirmed|unreachable).*/gm, "") // the client may or may not have noticed the stopped server
-    .replaceAll(/\bweb\d\b|\b127\.0\.\d+\.\d(?::\d+)?/g, "SERVER")
-    .replaceAll(/SERVER(?:(?:,| and) SERVER)+/g, "SERVER")
-    .replaceAll(/(?<=reverted.*)\d of 3/g, "N of 3") // a slow server may never have received the rejected version
-    .replaceAll(/\d+ \w+ ago|just now|(?<= in )\d[^(]*?(?= \(|\.$)/gm, "TIME")
-    .replaceAll(/\d+ B uploaded/g, "N B uploaded")
-    .split("\n")
-    .map((line) => line.replaceAll(/\s+/g, " ").trim())
-    .filter((line) => line !== "");
+  return (
+    text
+      // The client may not have noticed the stopped server yet.
+      .replaceAll(/^ {2}\S+ +(?:not confirmed|unreachable).*/gm, "")
+      .replaceAll(/\bweb\d\b|\b127\.0\.\d+\.\d(?::\d+)?/g, "SERVER")
+      .replaceAll(/SERVER(?:(?:,| and) SERVER)+/g, "SERVER")
+      .replaceAll(/(?<=reverted.*)\d of 3/g, "N of 3") // A slow server may never have received the rejected version.
+      .replaceAll(/\d+ \w+ ago|just now|(?<= in )\d[^(]*?(?= \(|\.$)/gm, "TIME")
+      .replaceAll(/\d+ B uploaded/g, "N B uploaded")
+      .split("\n")
+      .map((line) => line.replaceAll(/\s+/g, " ").trim())
+      .filter((line) => line !== "")
+  );
 }
 
 async function run(command: string): Promise<Result> {
@@ -81,7 +88,7 @@ async function run(command: string): Promise<Result> {
   return { status, output: normalise(finalScreen(stdout + stderr)) };
 }
 
-/** A reader types slowly enough for the servers to start, find each other and stop. The test has to wait for that. */
+/** Waits for servers to start, find each other or stop. A human reader types slowly enough not to need this. */
 async function waitForServers(command: string): Promise<void> {
   if (command.includes("sh start.sh")) {
     const knowsPeers = async (server: number): Promise<boolean> => {
@@ -102,7 +109,7 @@ async function waitForServers(command: string): Promise<void> {
   }
 }
 
-test("each command of the tutorial prints what the page shows", async () => {
+test("each command in the tutorial prints the documented output", async () => {
   const steps = parseSteps("docs/tutorial.md");
   expect(steps.filter(({ output }) => output.length > 0).length).toBeGreaterThan(10);
   for (const { command, output } of steps) {
@@ -115,7 +122,7 @@ test("each command of the tutorial prints what the page shows", async () => {
     const result = await run(command);
     const outcome = output.at(-1);
     expect(result.output.at(-1), command).toBe(outcome);
-    expect(result.output, command).toEqual(expect.arrayContaining([...output])); // a slow run may add notes
+    expect(result.output, command).toEqual(expect.arrayContaining([...output])); // A slow run may print extra notes.
     expect(result.status, command).toBe(outcome?.startsWith("Error:") === true ? 3 : 0);
     await waitForServers(command);
   }

@@ -13,9 +13,12 @@ import { type Running, start, until } from "../rig/process.ts";
 import { Rig } from "../rig/rig.ts";
 import { CLIENT, machineOf, SERVER } from "../rig/server.ts";
 
-/** The shell finds no other program of this machine. */
+/** The only system programs on the test shell's PATH. */
 const TOOLS = ["bash", "cat", "cp", "mkdir", "sh", "sleep", "ssh-keygen"];
-/** `sleep` waits for the server, however busy this machine is. */
+/**
+ * Shell functions that replace system commands. `sleep` waits until the server is listening, however busy this machine
+ * is.
+ */
 const STAND_INS = `
 npm() { if [ "$1" = root ]; then echo "$HOME/node_modules"; fi; }
 apt() { :; }; useradd() { :; }; kubectl() { :; }
@@ -55,11 +58,12 @@ beforeEach(async () => {
   for (const [name, text] of Object.entries(programs)) symlinkSync(rig.script(text), rig.path(`bin/${name}`));
 });
 afterEach(() => {
-  for (const shell of shells.splice(0)) shell.signal("SIGKILL"); // its group has the server that it has started
+  // The shell's process group includes the server that it started.
+  for (const shell of shells.splice(0)) shell.signal("SIGKILL");
   return rig.close();
 });
 
-/** The blocks and spans of a page, with the heading above each. */
+/** Returns the code blocks and inline code spans of a Markdown file, each with its section heading. */
 function codeOf(file: string): readonly (Code & { readonly heading: string })[] {
   const page = pageOf(file, readFileSync(file, "utf8"));
   const lines = page.prose.split("\n");
@@ -70,7 +74,7 @@ function codeOf(file: string): readonly (Code & { readonly heading: string })[] 
 const hasOwnLine = ({ text }: Code): boolean =>
   commandsOf(text).some(({ words }) => words[0]?.startsWith("ciruela"));
 
-/** With the server and the folders of this test. */
+/** Rewrites host names and system directories to this test's server and directories. */
 function moved(text: string): string {
   return text
     .replaceAll(/\bweb\d\b/g, rig.addressOf(1))
@@ -93,7 +97,7 @@ async function type(text: string): Promise<string> {
 
 const read = (path: string): string => readFileSync(rig.path(path), "utf8");
 
-test("the installation steps and the README's commands deploy and roll back", async () => {
+test("the documented installation steps and README commands deploy a directory and roll it back", async () => {
   const code = [...codeOf("docs/install.md"), ...codeOf("docs/migrate.md")];
   const blocks = ["Install with npm", "Set up a cluster", "Kubernetes"].flatMap((title) =>
     code.filter(({ heading, language }) => heading === title && language === "sh"),
@@ -108,5 +112,5 @@ test("the installation steps and the README's commands deploy and roll back", as
     .flatMap(({ text }) => text.split("\n"));
   const served: string[] = [];
   for (const line of everyday) served.push(await type(line));
-  expect(served).toEqual(["two\n", "two\n", "one\n"]); // after sync, status and rollback
+  expect(served).toEqual(["two\n", "two\n", "one\n"]); // After sync, status and rollback.
 }, 240_000);

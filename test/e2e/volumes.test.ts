@@ -1,4 +1,7 @@
-/** A real server with a volume that is mounted inside an image. */
+/**
+ * Tests a real server when the operator has mounted a volume inside a deployed image. The server must never delete the
+ * volume's files.
+ */
 import { mkdirSync, readdirSync, writeFileSync } from "node:fs";
 import { expect, onTestFinished, test } from "vitest";
 import { build } from "../adapters/built.ts";
@@ -7,7 +10,7 @@ import { Rig, rowsOf } from "../rig/rig.ts";
 import { canMountVolumes, mountTmpfs, unmountBelow } from "../rig/volumes.ts";
 
 test.runIf(canMountVolumes)(
-  "a volume is reported, survives uploads and a restart, and its problem ends with the mount (needs root)",
+  "preserves a volume mounted inside an image across uploads and a restart, and reports it until it is unmounted (needs root)",
   async () => {
     await build();
     const rig = await Rig.create("127.0.107");

@@ -1,4 +1,7 @@
-/** `ciruela watch` beside a real server: of a directory of this machine, and of a path by asking the server. */
+/**
+ * Tests `ciruela watch` with a real server, both on a local directory and on a virtual path that it follows through the
+ * server.
+ */
 import { type ChildProcess, spawn } from "node:child_process";
 import { existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -27,42 +30,42 @@ const placeOf = (name: string): string => join(rig.rootOf(1), name);
 const linesIn = (file: string): readonly string[] =>
   existsSync(file) ? readFileSync(file, "utf8").trimEnd().split("\n") : [];
 
-/** Stops a client that does not end by itself. */
+/** Terminates a running client and returns its result. */
 async function stopped(client: ChildProcess): ReturnType<typeof endOf> {
   const ended = endOf(client);
   client.kill("SIGTERM");
   return ended;
 }
 
-test("a command runs for the version that is there, for each new one, and once for those that came meanwhile", async () => {
+test("runs the command for the current version and each new one, coalescing versions that arrive while it runs", async () => {
   await put("local", "1");
   const [runs, gate] = [rig.path("runs"), rig.path("gate")];
   const program = rig.script(`cat "$CIRUELA_DIR/a" >> ${runs}; echo " $1" >> ${runs}
 while [ -e ${gate} ]; do sleep 0.05; done`);
   const client = rig.spawnClient(["watch", "-d", placeOf("local"), "--", program, "in {}"]);
   const told = (text: string): string => `${text} in ${placeOf("local")}`;
-  await until("it runs at the start", () => linesIn(runs).includes(told("1")));
+  await until("the command runs at startup", () => linesIn(runs).includes(told("1")));
   writeFileSync(gate, "");
   await put("local", "2");
-  await until("it runs for the second version", () => linesIn(runs).includes(told("2")));
+  await until("the command runs for the second version", () => linesIn(runs).includes(told("2")));
   await put("local", "3");
-  await put("local", "4"); // the program still works on the second
+  await put("local", "4"); // The command is still running for version 2.
   rmSync(gate);
-  await until("it runs for the last version", () => linesIn(runs).includes(told("4")));
+  await until("the command runs for the last version", () => linesIn(runs).includes(told("4")));
   expect(await stopped(client)).toMatchObject({ status: 143, stderr: "" });
   expect(linesIn(runs)).toEqual(["1", "2", "4"].map(told));
 });
 
-test("with a host the command gets both images, and on that machine the directory", async () => {
+test("passes the new and old image IDs and the local directory to the command when watching through a server", async () => {
   await put("asked", "1");
   const runs = rig.path("runs-asked");
   const program = rig.script(
     `echo "$CIRUELA_PATH $CIRUELA_IMAGE $CIRUELA_OLD_IMAGE $(cat "$CIRUELA_DIR/a")" >> ${runs}; exit 3`,
   );
   const client = rig.spawnClient(["watch", "-d", "/site/asked", host, "--", program]);
-  await until("it runs at the start", () => linesIn(runs).length === 1);
+  await until("the command runs at startup", () => linesIn(runs).length === 1);
   await put("asked", "2");
-  await until("it runs for the new version", () => linesIn(runs).length === 2);
+  await until("the command runs for the new version", () => linesIn(runs).length === 2);
   const ended = await stopped(client);
   expect(ended.status).toBe(143);
   expect(ended.stderr).toMatch(/^warning: ".*" exited with status 3$/m);
@@ -72,7 +75,7 @@ test("with a host the command gets both images, and on that machine the director
   expect(second).toMatch(new RegExp(`^/site/asked [0-9a-f]{64} ${image} 2$`));
 });
 
-test("without a command each version is an object of --json, also the first of a path", async () => {
+test("prints a JSON object for each version, including the first version of a new path", async () => {
   const clients = [[placeOf("new")], ["/site/new", host]].map((words) =>
     rig.spawnClient(["watch", "--json", "-d", ...words]),
   );
@@ -80,7 +83,7 @@ test("without a command each version is an object of --json, also the first of a
   for (const each of clients) each.stdout?.on("data", (bytes: Buffer) => (seen += bytes.toString()));
   const ended = clients.map((each) => endOf(each));
   await put("new", "1");
-  await until("both tell", () => seen.split('"type":"version"').length === 3);
+  await until("both clients report the version", () => seen.split('"type":"version"').length === 3);
   for (const each of clients) each.kill("SIGTERM");
   const [inFolder, atPath] = (await Promise.all(ended)).map(rowsOf);
   const directory = placeOf("new");
@@ -91,79 +94,85 @@ test("without a command each version is an object of --json, also the first of a
   ]);
 });
 
-test("--only-new leaves out the version that is there at the start", async () => {
+test("--only-new skips the version that exists at startup", async () => {
   await put("later", "first");
   for (const words of [[placeOf("later")], ["/site/later", host]]) {
     const program = ["--", "cat", `${placeOf("later")}/a`];
     const client = rig.spawnClient(["watch", "--only-new", "-d", ...words, ...program]);
     const seen: string[] = [];
     client.stdout?.on("data", (bytes: Buffer) => seen.push(bytes.toString()));
-    // It may take some time to start, and then the first of these is not new.
+    // Keep uploading until the command runs, because a version that arrives before the client has started does not
+    // count as new.
     for (let version = 0; seen.length === 0; version++) await put("later", `next ${words.length} ${version}`);
     await stopped(client);
     expect(seen[0]).toMatch(new RegExp(`^next ${words.length} `));
   }
 });
 
-test("while the server is away it asks again, and tells what came after", async () => {
+test("retries while the server is down, and reports new versions after it restarts", async () => {
   await put("away", "1");
   const client = rig.spawnClient(["watch", "-d", "/site/away", host, "--", "cat", `${placeOf("away")}/a`]);
   const seen = { stdout: "", stderr: "" };
   client.stdout?.on("data", (bytes: Buffer) => (seen.stdout += bytes.toString()));
   client.stderr?.on("data", (bytes: Buffer) => (seen.stderr += bytes.toString()));
-  await until("it tells the first version", () => seen.stdout === "1");
+  await until("the client reports the first version", () => seen.stdout === "1");
   await rig.stop(1);
-  await until("it misses the server", () => seen.stderr.includes("no server is responding; retrying"));
+  await until("the client reports that the server is down", () =>
+    seen.stderr.includes("no server is responding; retrying"),
+  );
   await rig.start(1);
   await put("away", "2");
-  await until("it tells the second version", () => seen.stdout === "12");
+  await until("the client reports the second version", () => seen.stdout === "12");
   expect((await stopped(client)).status).toBe(143);
   expect(seen.stderr).toMatch(
     /^warning: .*: no server is responding; retrying\n.*: a server is responding again\n$/,
   );
 });
 
-test("a command that is missing when a later version comes is reported, and runs for the next one", async () => {
+test("warns when the command cannot be started, and runs it again for the next version", async () => {
   await put("replaced", "1");
   const runs = rig.path("runs-replaced");
   const program = rig.script(`cat "$CIRUELA_DIR/a" >> ${runs}; echo >> ${runs}`);
   const client = rig.spawnClient(["watch", "--json", "-d", placeOf("replaced"), "--", program]);
   let said = "";
   client.stdout?.on("data", (bytes: Buffer) => (said += bytes.toString()));
-  await until("it runs at the start", () => linesIn(runs).includes("1"));
+  await until("the command runs at startup", () => linesIn(runs).includes("1"));
   renameSync(program, `${program}.old`);
   await put("replaced", "2");
   const report =
     /"type":"warning","reason":"source","message":".* cannot be started \(ENOENT\): there is no such file"/;
-  await until("it is reported", () => report.test(said));
+  await until("the missing command is reported", () => report.test(said));
   renameSync(`${program}.old`, program);
   await put("replaced", "3");
-  await until("it runs again", () => linesIn(runs).includes("3"));
+  await until("the command runs again", () => linesIn(runs).includes("3"));
   expect((await stopped(client)).status).toBe(143);
   expect(linesIn(runs)).toEqual(["1", "3"]);
 });
 
 test.each([
-  ["alone", "setsid", ["--wait", "sh", "-c"]],
-  ["at a terminal", "script", ["-qe", "/dev/null", "-c"]],
-])("a signal ends all that the command has started: %s", async (name, around, words) => {
+  ["without a terminal", "setsid", ["--wait", "sh", "-c"]],
+  ["in a terminal", "script", ["-qe", "/dev/null", "-c"]],
+])("SIGTERM also terminates the command's child processes (%s)", async (name, around, words) => {
   const place = name.replaceAll(" ", "-");
   await put(place, "1");
   const pids = rig.path(place);
   const program = rig.script(`sleep 1000 & echo "$PPID $!" > ${pids}; wait`);
   const line = rig.commandLine(["watch", "-d", placeOf(place), "--", program]);
-  // The shell stays: an end of the terminal would end them, too.
+  // Keep the shell running, because closing the terminal would also kill the child processes.
   const shell = spawn(around, [...words, `${line}; cat`], { stdio: ["pipe", "ignore", "ignore"] });
-  await until("it runs", () => linesIn(pids).length === 1);
+  await until("the command is running", () => linesIn(pids).length === 1);
   const [watch = 0, sleep = 0] = (linesIn(pids)[0] ?? "").split(" ").map(Number);
   process.kill(watch, "SIGTERM");
-  const sleeping = `/proc/${sleep}/cmdline`; // empty when it has ended
-  await until("the last one ends", () => !existsSync(sleeping) || readFileSync(sleeping, "utf8") === "");
+  const sleeping = `/proc/${sleep}/cmdline`; // This file is empty once the process has exited.
+  await until(
+    "the child process exits",
+    () => !existsSync(sleeping) || readFileSync(sleeping, "utf8") === "",
+  );
   shell.stdin.end();
   await endOf(shell);
 });
 
-test("it ends when the program that reads its lines has ended", async () => {
+test("exits with status 0 when the reader closes its stdout", async () => {
   await put("piped", "1");
   const client = rig.spawnClient(["watch", "-d", placeOf("piped")]);
   const ended = new Promise((done) => client.once("exit", done));
@@ -173,7 +182,7 @@ test("it ends when the program that reads its lines has ended", async () => {
   expect(await ended).toBe(0);
 });
 
-test("mistakes end it at the start, with what to do", async () => {
+test("exits at startup with a hint when the path, command or host is invalid", async () => {
   mkdirSync(rig.path("folder"));
   const watch = (...words: readonly string[]) => rig.client(["watch", "-d", ...words]);
   const cases = [
@@ -190,12 +199,12 @@ test("mistakes end it at the start, with what to do", async () => {
   }
 });
 
-test("while the named server is away, the others that it knew answer", async () => {
+test("fails over to another known server when the named server is down", async () => {
   await rig.stop(1);
   for (const each of [1, 2]) rig.configure(each, [1, 2]);
   await rig.startAll(2);
   await until(
-    "it knows the other one",
+    "server 1 knows server 2",
     async () => Object.keys((await rig.page(1, "/peers/")) ?? {}).length > 0,
   );
   await put("beside", "1");
@@ -211,11 +220,11 @@ test("while the named server is away, the others that it knew answer", async () 
   ]);
   let seen = "";
   client.stdout?.on("data", (bytes: Buffer) => (seen += bytes.toString()));
-  await until("it tells the first version", () => seen === "1");
+  await until("the client reports the first version", () => seen === "1");
   await rig.stop(1);
   const source = plant(rig.path("source-beside"), { a: "2" });
   const early = ["--early-timeout", "1ms", "--early-hosts", "1", "--early-fraction", "0.1"];
   await rig.sync("--replace", `${source}:/site/beside`, ...early, rig.addressOf(2));
-  await until("it tells the second version", () => seen === "12");
+  await until("the client reports the second version", () => seen === "12");
   expect(await stopped(client)).toMatchObject({ status: 143, stderr: "" });
 });

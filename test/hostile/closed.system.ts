@@ -1,6 +1,7 @@
 /**
- * A host without the cluster key, at an unlisted address and at that of a listed server which is not running, against two closed
- * servers: it hears nothing of them, and its datagrams and connections do not hold up uploads. Needs Debian's package tcpdump.
+ * Checks that a host without the cluster key learns nothing from two closed servers, and cannot block uploads with
+ * datagrams or connections. The host uses an unlisted address, and the address of a listed server that is not running.
+ * Requires the Debian package tcpdump.
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
@@ -21,11 +22,11 @@ import { pause } from "../rig/process.ts";
 
 const NET = "127.0.183";
 const ANSWER_MS = 2_000;
-const DATAGRAMS = 1_000; // a second
-const CONNECTIONS = 50; // a second
+const DATAGRAMS = 1_000; // per second
+const CONNECTIONS = 50; // per second
 const TIMED = 10;
 const ROUNDS_MS = 5_000;
-/** What the servers are, have, and speak. */
+/** Matches server names, paths, content and protocol details, none of which may leak to an outsider. */
 const SECRETS =
   /ciruela\/|1\.0\.0|machine_id|"n[12]"|\bn[12]\b|current|data\.json|large large|\/site|directories|features/i;
 
@@ -69,7 +70,7 @@ const UPGRADE = {
   "ciruela-features": "many-blocks, follow",
 };
 
-/** All that the server says to one request. */
+/** Sends one HTTP request and returns everything that the server sends back. */
 async function saidTo(
   socket: Socket,
   path: string,
@@ -93,7 +94,7 @@ async function tlsFrom(from: number): Promise<TLSSocket> {
   return socket;
 }
 
-test("no request of an outsider is answered with anything of the cluster", async () => {
+test("rejects every unauthenticated request without revealing anything about the cluster", async () => {
   const { rig } = victims;
   const close = { connection: "close" };
   let count = 0;
@@ -129,11 +130,12 @@ test("no request of an outsider is answered with anything of the cluster", async
   );
 });
 
-test("datagrams in plain, of another key, or recorded before bring about nothing", async () => {
+test("does not trust datagrams that are unencrypted, encrypted with another key or replayed", async () => {
   const { rig } = victims;
   const sealer = createSealer(() => [OTHER]);
   const [stranger, listed] = attackers as [Datagrams, Datagrams];
-  await pause(ROUNDS_MS); // the servers send something to the listed address: that is what can be recorded
+  // Wait for the servers to gossip to the listed address, so that there are datagrams to replay.
+  await pause(ROUNDS_MS);
   const recorded = listed.heard.map(({ bytes }) => bytes);
   expect(recorded.length).toBeGreaterThan(0);
   expect(recorded.filter((bytes) => SECRETS.test(bytes.toString("latin1")))).toEqual([]);
@@ -157,7 +159,8 @@ test("datagrams in plain, of another key, or recorded before bring about nothing
     `${rig.addressOf(2)}:${rig.port}`,
   ]);
   expect(Object.keys((await rig.page(1, "/peers/")) as object)).toHaveLength(1);
-  // What a server cannot know as a repetition may come from a peer at a new address: it gets a sealed number, and has to return it.
+  // A replay that the server cannot detect might be a peer at a new address, so the server replies with an encrypted
+  // challenge.
   const received = stranger.received - before;
   expect(received).toBeLessThan(stranger.sent / 10);
   await victims.judge(
@@ -166,7 +169,7 @@ test("datagrams in plain, of another key, or recorded before bring about nothing
   );
 });
 
-/** Starts to record all packets of these servers, until it is ended. */
+/** Starts tcpdump to capture all packets of the test servers. The caller must stop it. */
 async function record(file: string): Promise<ChildProcess> {
   const words = ["-i", "lo", "-U", "-s", "0", "-w", file, "net", `${NET}.0/24`];
   const recorder = spawn("tcpdump", words, { stdio: ["ignore", "ignore", "pipe"] });
@@ -179,7 +182,7 @@ async function record(file: string): Promise<ChildProcess> {
   return recorder;
 }
 
-test("a recording of the network has no path and no content", async () => {
+test("a packet capture of an upload contains no paths or file content", async () => {
   const file = victims.rig.path("recorded.pcap");
   const recorder = await record(file);
   const words = "words-that-only-this-file-has ";
@@ -188,7 +191,8 @@ test("a recording of the network has no path and no content", async () => {
   recorder.kill("SIGINT");
   await once(recorder, "close");
   const bytes = readFileSync(file);
-  expect(bytes.length).toBeGreaterThan(2 * 5_000 * words.length); // the client to one server, and that to the other
+  // The content travels twice: from the client to one server, and from there to the other.
+  expect(bytes.length).toBeGreaterThan(2 * 5_000 * words.length);
   for (const each of ["marked-path", "marked-name", words.trim(), "/site", "ssh-ed25519"])
     expect(bytes.includes(each), each).toBe(false);
   await victims.judge(
@@ -200,7 +204,10 @@ test("a recording of the network has no path and no content", async () => {
 const falseSealer = createSealer(() => [OTHER]);
 const falseOnes = Array.from({ length: DATAGRAMS / CONNECTIONS }, () => falseSealer.seal(randomBytes(200)));
 
-/** Every 20 ms: false datagrams to one server, and a connection that says nothing of sense. */
+/**
+ * Sends invalid datagrams and a garbage TLS handshake to one server every 20 ms. Returns a function that stops the
+ * flood.
+ */
 function besiege(): () => void {
   const { rig } = victims;
   const each = 1_000 / CONNECTIONS;
@@ -217,7 +224,9 @@ function besiege(): () => void {
   return () => clearInterval(timer);
 }
 
-test("uploads go on under false datagrams and connections", { timeout: 180_000 }, async () => {
+test("completes uploads during a flood of invalid datagrams and connections", {
+  timeout: 180_000,
+}, async () => {
   const took = { quiet: [] as number[], besieged: [] as number[] };
   const content = { file: "some content of an upload ".repeat(100_000) };
   for (let at = 0; at < TIMED; at++) {

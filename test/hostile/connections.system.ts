@@ -1,6 +1,6 @@
 /**
- * Clients without a key connect: false and endless messages, slow sockets and unread answers, over real sockets against
- * real servers.
+ * Checks that real servers survive unauthenticated clients that send invalid or oversized messages, hold connections
+ * open or never read their responses.
  */
 import { randomBytes } from "node:crypto";
 import type { Socket } from "node:net";
@@ -13,23 +13,23 @@ import { baseDirs, packetOf } from "../rig/speaker/datagrams.ts";
 import { dial, Link, notificationOf, requestOf, type Signed, uploadOf } from "../rig/speaker/link.ts";
 
 const SLOW_SOCKETS = 5_000;
-const DATAGRAMS = 50_000; // a second
+const DATAGRAMS = 50_000; // per second
 const SLOW_MS_MAX = 40_000;
-const UPLOADER = "127.0.0.1"; // where a client on this machine comes from
+const UPLOADER = "127.0.0.1"; // The source address of a client on this machine.
 const TIMED = 3;
 const UPLOADS = 200;
-const VERIFIED_MS = 40_000; // for all of them, on a busy machine
+const VERIFIED_MS = 40_000; // Time allowed to verify all the uploads on a busy machine.
 const UPLOADS_OF_EACH = 500;
 const NOTIFICATIONS = 100_000;
 const UNREAD = 5_000;
-const GREEDY_OF_EACH = 120; // a few less than an address gets
+const GREEDY_OF_EACH = 120; // Slightly below the server's connection limit for one address.
 const GREEDY_ADDRESSES = 8;
 const BLOCKS_ASKED = 250;
 const NAMED = 256;
 const COSTLY = 20;
 const REFUSED_ASKED = 10_000;
 const UNREAD_MS = 30_000;
-const PAGES_ASKED = 1_700; // in one write
+const PAGES_ASKED = 1_700; // Number of pipelined requests sent in a single write.
 const UNENDED_BYTES = 650_000;
 const UNENDED_MS = 5_000;
 
@@ -62,7 +62,7 @@ const append = (more: Partial<Signed>): Members => uploadOf("AppendDir", { ...up
 const falseSignatures = () => Array.from({ length: 16 }, () => randomBytes(64));
 const nested = (byte: number): Uint8Array => new Uint8Array(100_000).fill(byte);
 
-test("a frame that is announced larger than any is not waited for", async () => {
+test("closes the connection when a frame or HTTP header exceeds the size limit", async () => {
   const socket = await dial(host, port, UPGRADE);
   await pause(300);
   socket.write(Buffer.from([0x82, 0xff, 0, 0, 1, 0, 0, 0, 0, 0, 1, 2, 3, 4]));
@@ -72,7 +72,7 @@ test("a frame that is announced larger than any is not waited for", async () => 
   await victims.judge("an announced frame of 2^40 bytes, and a header of 100 kB", "both connections ended");
 });
 
-/** What ended 0.6.12, or could end a decoder. */
+/** Messages that crashed ciruela 0.6.12, or that could crash a decoder. */
 const FRAMES: readonly (readonly [string, Uint8Array])[] = [
   ["100,000 nested arrays", nested(0x81)],
   ["100,000 nested tags", nested(0xc1)],
@@ -92,7 +92,7 @@ const FRAMES: readonly (readonly [string, Uint8Array])[] = [
   ["random bytes", randomBytes(100_000)],
 ];
 
-test("no message ends a server or writes a line of its own into the log", async () => {
+test("malformed messages neither crash a server nor inject lines into its log", async () => {
   const ends = { answered: 0, ended: 0 };
   for (const [what, bytes] of FRAMES) {
     const link = await Link.to(host, port);
@@ -116,10 +116,13 @@ test("no message ends a server or writes a line of its own into the log", async 
   );
 });
 
-/** A header, a byte a second, or an upgrade and silence. */
+/**
+ * Opening bytes of the two kinds of slow client: one trickles a header byte by byte, the other upgrades and goes
+ * silent.
+ */
 const SLOW = ["GET / HTTP/1.1\r\nX: ", UPGRADE] as const;
 
-/** Sockets that come again whenever the server ends them. */
+/** Keeps many slow connections open, and reconnects whenever the server closes one. */
 class Assault {
   readonly #open = new Set<Socket>();
   readonly #from: string;
@@ -148,7 +151,7 @@ class Assault {
   }
 }
 
-/** A third is noise, the others are packets of unknown machines. */
+/** Returns datagrams for a flood: one third are random bytes, and the rest are gossip from unknown machine IDs. */
 function garbage(): readonly Uint8Array[] {
   return Array.from({ length: 999 }, (_, at) => {
     if (at % 3 === 0) return randomBytes(1 + (at % 1_400));
@@ -156,7 +159,7 @@ function garbage(): readonly Uint8Array[] {
   });
 }
 
-/** The middle one of some uploads, in milliseconds. */
+/** Runs several uploads and returns the median duration in milliseconds. */
 async function uploads(name: string): Promise<number> {
   const took: number[] = [];
   for (let at = 0; at < TIMED; at++)
@@ -164,7 +167,7 @@ async function uploads(name: string): Promise<number> {
   return took.sort((one, other) => one - other)[Math.floor(TIMED / 2)] ?? 0;
 }
 
-test("endless slow and silent sockets, and a flood, keep no client out", {
+test("accepts uploads while another address holds slow connections and floods the server with datagrams", {
   timeout: 120_000,
 }, async () => {
   const unloaded = await uploads("unloaded");
@@ -180,7 +183,7 @@ test("endless slow and silent sockets, and a flood, keep no client out", {
   );
 });
 
-test("the same from the address of the uploader itself, whose sockets are all taken", {
+test("accepts uploads when the slow connections and the flood come from the uploader's own address", {
   timeout: 120_000,
 }, async () => {
   const unloaded = await uploads("apart");
@@ -198,7 +201,7 @@ test("the same from the address of the uploader itself, whose sockets are all ta
   );
 });
 
-/** Uploads while the sockets come, and a flood of datagrams too. */
+/** Waits until the slow connections have been opened, then times uploads during a datagram flood. */
 async function under(from: string, dials: () => number) {
   await until("many of them have come", () => dials() > SLOW_SOCKETS, SLOW_MS_MAX);
   const datagrams = flood({ from, to: host, port, perSecond: DATAGRAMS, datagrams: garbage() });
@@ -211,14 +214,16 @@ async function under(from: string, dials: () => number) {
   }
 }
 
-test("a page of another origin gets no connection", async () => {
+test("rejects a WebSocket upgrade from a foreign origin", async () => {
   for (const origin of ["http://evil.example", "https://evil.example:24783", "null"]) {
     await expect(Link.to(host, port, () => null, { Origin: origin })).rejects.toThrow(/403|400/);
   }
   await victims.judge("an upgrade with a foreign `Origin`", "refused");
 });
 
-test("false signatures are refused, and other clients are served", { timeout: 60_000 }, async () => {
+test("rejects uploads with invalid signatures and keeps serving other clients", {
+  timeout: 60_000,
+}, async () => {
   const link = await Link.to(host, port);
   const offer = (at: number) =>
     link.offer(
@@ -241,7 +246,9 @@ test("false signatures are refused, and other clients are served", { timeout: 60
   );
 });
 
-test("unrequested notifications cost nothing", { timeout: 300_000 }, async () => {
+test("stays within its memory limit under a flood of unsolicited notifications", {
+  timeout: 300_000,
+}, async () => {
   const receipt = { path, machine_id: bytesOf("3".repeat(32)), hostname: "n3", forwarded: false };
   const kinds = { PublishImage: {}, ReceivedImage: receipt, AbortedImage: { ...receipt, reason: "no" } };
   let ended = 0;
@@ -262,7 +269,9 @@ test("unrequested notifications cost nothing", { timeout: 300_000 }, async () =>
   );
 });
 
-test("unread answers are not piled up", { timeout: 120_000 }, async () => {
+test("does not buffer responses without limit for a client that stops reading", {
+  timeout: 120_000,
+}, async () => {
   const link = await Link.to(host, port);
   link.socket.pause();
   const listing = requestOf("GetBaseDir", { path: "/site" });
@@ -278,7 +287,7 @@ test("unread answers are not piled up", { timeout: 120_000 }, async () => {
   );
 });
 
-/** The request for a block that both servers have, as every client may learn it: the first of `in/large`. */
+/** Returns a request for the first block of `in/large`, built from the index that any client can download. */
 async function aBlock(): Promise<Members> {
   const link = await Link.to(host, port);
   const answer = await link.ask("GetIndexAt", { path });
@@ -289,7 +298,7 @@ async function aBlock(): Promise<Members> {
   return { hash: bytesOf(found), hint: [path, "/in/large", 0] };
 }
 
-/** Requests as they travel, each in a frame that is masked with nothing. */
+/** Encodes `count` requests as WebSocket frames with an all-zero masking key. */
 function frames(count: number, type: string, members: Members): Buffer {
   return Buffer.concat(Array.from({ length: count }, (_, at) => masked(requestOf(type, members, at + 1))));
 }
@@ -300,7 +309,7 @@ function masked(bytes: Uint8Array): Buffer {
 }
 
 let named = 0;
-/** An unsigned upload to a path of a thousand characters, and its image, both never heard of before. */
+/** Encodes an unsigned upload of a new image to a new path whose name is 1,000 characters long. */
 function longName(): Buffer {
   named += 1;
   const [name, id] = [`${named}`.padStart(1_000, "x"), `${named}`.padStart(64, "0")];
@@ -309,7 +318,7 @@ function longName(): Buffer {
   return Buffer.concat(both.map(masked));
 }
 
-/** A request with an unknown member: as many keys of four bytes as a frame of 64 kB takes. */
+/** Encodes a request whose unknown field is a map with as many four-byte keys as fit in a 64 kB frame. */
 function manyKeys(): Uint8Array {
   const keys = Array.from(
     { length: 10_800 },
@@ -327,13 +336,13 @@ test.each([
     UNREAD_MS,
   ],
   [
-    `${GREEDY} connections that request an unknown block ${REFUSED_ASKED} times, and read no answer`,
+    `${GREEDY} connections that request an unknown block ${REFUSED_ASKED} times, and read no response`,
     UPGRADE,
     async () => frames(REFUSED_ASKED, "GetBlock", { hash, hint: null }),
     UNREAD_MS,
   ],
   [
-    `${GREEDY} connections that send ${UPLOADS_OF_EACH} uploads each, with 16 false signatures`,
+    `${GREEDY} connections that send ${UPLOADS_OF_EACH} uploads each, with 16 invalid signatures`,
     UPGRADE,
     async () => frames(UPLOADS_OF_EACH, "AppendDir", append({ signatures: falseSignatures() })),
     UNREAD_MS,
@@ -345,7 +354,7 @@ test.each([
     UNENDED_MS,
   ],
   [
-    `${GREEDY} connections that send ${COSTLY} requests with 10,800 unknown members each`,
+    `${GREEDY} connections that send ${COSTLY} requests with 10,800 unknown fields each`,
     UPGRADE,
     async () => Buffer.concat(Array.from({ length: COSTLY }, () => masked(manyKeys()))),
     UNREAD_MS,
@@ -363,7 +372,7 @@ test.each([
       Buffer.concat([Buffer.from("82ff0000000005f5e10000000000", "hex"), Buffer.alloc(UNENDED_BYTES)]),
     UNENDED_MS,
   ],
-])("%s", { timeout: 120_000 }, async (attack, first, then, unreadMs) => {
+])("survives %s", { timeout: 120_000 }, async (attack, first, then, unreadMs) => {
   const more = await then();
   const sockets: Socket[] = [];
   for (let at = 0; at < GREEDY; at++) {

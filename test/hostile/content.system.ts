@@ -1,6 +1,5 @@
 /**
- * A client without a key tries to change synchronised directories, or to read other files, over real sockets against real
- * servers.
+ * Checks that a client without a key can neither modify synchronised directories nor read other files on real servers.
  */
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -30,7 +29,7 @@ function idOf(files: Readonly<Record<string, string>>): string {
     .id;
 }
 
-/** The upload that is in force at a path, as everybody may ask for it. */
+/** Returns the signed upload that is current at `path`, from the listing that any client can request. */
 async function stateOf(path: string): Promise<Signed> {
   const asker = await link();
   const state = (await asker.listing("/site")).find((each) => each.path === path);
@@ -40,9 +39,9 @@ async function stateOf(path: string): Promise<Signed> {
 }
 
 const LIES = [
-  ["a false index", "index"],
-  ["false blocks", "block"],
-  ["blocks of another length", "length"],
+  ["a corrupt index", "index"],
+  ["corrupt blocks", "block"],
+  ["blocks of the wrong length", "length"],
   ["nothing", "silence"],
 ] as const;
 
@@ -59,7 +58,7 @@ async function announced(image: string, lie: string): Promise<readonly Link[]> {
 const countOf = (liars: readonly Link[]): number => liars.reduce((sum, { asked }) => sum + asked.length, 0);
 
 test.each(LIES)(
-  "a connection that only announces an image, and would supply %s, is not asked",
+  "does not download from a connection that merely announces an image and would send %s",
   async (what, lie) => {
     const name = `wanted-${lie}`;
     const files = { ...FILES, own: lie };
@@ -75,14 +74,15 @@ test.each(LIES)(
 );
 
 test.each(LIES)(
-  "a connection that is asked because the uploader has left, and supplies %s, changes nothing",
+  "stores the correct image after the uploader disconnects and a fallback source sends %s",
   async (what, lie) => {
     const { rig } = victims;
     const name = `left-${lie}`;
     const files = { large: `${lie} is large `.repeat(1_000_000), small: lie };
     const source = victims.tree(name, files);
     const liars = await announced(idOf(files), lie);
-    process.kill(rig.pidOf(2), "SIGSTOP"); // a server asks such connections only when no peer fetches the image with it
+    // Pause the peer, because a server falls back to such connections only if no peer is downloading the same image.
+    process.kill(rig.pidOf(2), "SIGSTOP");
     const uploader = rig.spawnClient(
       rig.signed("sync", "--json", "--replace", `${source}:/site/${name}`, rig.addressOf(1)),
     );
@@ -109,10 +109,10 @@ function liesOf(lie: string, type: string, fields: Fields): Reply {
   return { data: Buffer.alloc(lie === "length" ? BLOCK_BYTES * 2 : BLOCK_BYTES, 0x65) };
 }
 
-test("files that no index lists are not served", async () => {
+test("refuses to serve files that are not listed in any index", async () => {
   const { rig, outside } = victims;
   const secret = readFileSync(join(outside, "secret")).subarray(0, BLOCK_BYTES);
-  // In the image directory too, and in no index.
+  // Also put the secret inside the image directory, as a file that no index lists.
   writeFileSync(join(rig.rootOf(1), "current/unlisted"), secret);
   const up = "/..".repeat(12);
   const reader = await link();
@@ -138,7 +138,7 @@ test("files that no index lists are not served", async () => {
     }
   }
   expect(await read(secret, null)).toBe("error");
-  // A listed file is given to every client: the connection is a sound one.
+  // Control: the same connection can read a file that the index does list.
   const listed = readFileSync(join(rig.rootOf(1), "current/data.json"));
   expect(await read(listed, ["/site/current", "/data.json", 0])).toBe("response");
   reader.close();
@@ -149,7 +149,7 @@ test("files that no index lists are not served", async () => {
   );
 });
 
-test("an old signature brings nothing back", async () => {
+test("rejects a replayed upload of an older version", async () => {
   const { rig } = victims;
   await victims.upload("rolled", { file: "first" });
   const old = await stateOf("/site/rolled");
@@ -171,7 +171,7 @@ test("an old signature brings nothing back", async () => {
   );
 });
 
-test("a false signature does not spoil a good one", async () => {
+test("an invalid signature added to a valid upload does not stop the image from replicating", async () => {
   const good = await stateOf("/site/current");
   const poisoner = await link();
   const answers = new Map<string, number>();
@@ -187,7 +187,7 @@ test("a false signature does not spoil a good one", async () => {
     await poisonWith([poison]);
   }
   poisoner.close();
-  // A server that is new verifies the list that it gets.
+  // A new server verifies the signatures that it receives, so it gets the image only if they are still valid.
   const { rig } = victims;
   rig.configure(4, [1, 2]);
   await rig.start(4);

@@ -1,6 +1,6 @@
 /**
- * A host without a key sends datagrams, from an unlisted address and from that of a listed server which is not running,
- * over real sockets against real servers.
+ * Checks that real servers withstand forged and malformed datagrams from a host without a key. The host uses an
+ * unlisted address, and the address of a listed server that is not running.
  */
 import { randomBytes } from "node:crypto";
 import { createServer } from "node:net";
@@ -13,7 +13,7 @@ import { baseDirs, Datagrams, forgeries, type Gossip, packetOf } from "../rig/sp
 const PACKET_BYTES_MAX = 1_400;
 const LISTED_FACTOR_MAX = 3;
 const FLOOD = 50_000;
-const PAUSE_MS = 3_000; // three rounds of gossip
+const PAUSE_MS = 3_000; // three gossip rounds
 
 let victims: Victims;
 let stranger: Datagrams;
@@ -32,16 +32,19 @@ afterAll(async () => {
   await victims.close();
 });
 
-/** After a flood the system drops what strangers send until a second is over. */
+/**
+ * After a flood, the server's socket filter drops datagrams from unlisted hosts for up to a second, so the next test
+ * must wait.
+ */
 const DROPPED_MS = 1_500;
 const someone = () => randomBytes(16).toString("hex");
-/** The one machine that is believed to be at the listed address: under other ids nothing from there is heard. */
+/** The machine ID that the servers associate with the listed address. They ignore other IDs from that address. */
 const BELIEVED = "3".repeat(32);
 const image = Buffer.alloc(32, 0xab);
 const digest = Buffer.alloc(32, 0xcd);
 const path = "/site/current";
 
-/** What the server has refused since then, as it says itself: that is how it is known that it came. */
+/** Returns how many datagrams the server has rejected since `before`, which proves that they arrived. */
 async function refusedSince(before: Awaited<ReturnType<Victims["refused"]>>): Promise<typeof before> {
   const now = await victims.refused();
   return {
@@ -50,7 +53,7 @@ async function refusedSince(before: Awaited<ReturnType<Victims["refused"]>>): Pr
   };
 }
 
-/** One of each kind, each of which made 0.6.12 answer, dial or believe. */
+/** One gossip message of each kind. Each made ciruela 0.6.12 respond to the sender, connect to it or trust it. */
 const EVERY: readonly Gossip[] = [
   baseDirs(),
   baseDirs({ base_dirs: map({ "/site": digest }), watching: [path] }),
@@ -63,7 +66,7 @@ const EVERY: readonly Gossip[] = [
   ["ConfigSync", { paths: ["/other", "/site"] }],
 ];
 
-test("an unlisted address gets no answer and no connection", async () => {
+test("neither responds nor connects to an unlisted address that sends gossip", async () => {
   const { rig } = victims;
   let calls = 0;
   const server = createServer((socket) => {
@@ -87,20 +90,21 @@ test("an unlisted address gets no answer and no connection", async () => {
   );
 });
 
-test("a listed address gets bounded answers, in datagrams that fit", async () => {
+test("limits the amplification and the size of its responses to a listed address", async () => {
   const [sent, received] = [listed.sent, listed.received];
   for (let round = 0; round < 50; round++) {
     for (const message of EVERY) await listed.say(target, BELIEVED, message);
   }
   await pause(PAUSE_MS);
   const factor = (listed.received - received) / (listed.sent - sent);
-  expect(listed.received).toBeGreaterThan(received); // it is believed to be a server
+  expect(listed.received).toBeGreaterThan(received); // The server responds, so it treats the sender as a peer.
   expect(factor).toBeLessThanOrEqual(LISTED_FACTOR_MAX);
   const watching = Array.from({ length: 3_000 }, (_, at) => `/site/watched-${at}`).toSorted();
   for (let round = 0; round < 3; round++) await listed.say(target, BELIEVED, baseDirs({ watching }));
   await pause(PAUSE_MS);
   expect(listed.longest).toBeLessThanOrEqual(PACKET_BYTES_MAX);
-  // While it says that it has `/site`, clients wait for it as for a server that is down.
+  // Withdraw the fake peer's claim to serve `/site`. Otherwise clients would wait for it as if it were a server that is
+  // down.
   for (let round = 0; round < 3; round++) await listed.say(target, BELIEVED, ["ConfigSync", { paths: [] }]);
   await victims.judge(
     "the same from the address of a listed server, and 3,000 watched paths",
@@ -108,7 +112,7 @@ test("a listed address gets bounded answers, in datagrams that fit", async () =>
   );
 });
 
-test("forged gossip about an upload neither ends it nor counts as success", async () => {
+test("forged gossip neither aborts an upload nor produces a false receipt", async () => {
   const { rig } = victims;
   const name = "/site/forged";
   const source = victims.tree("forged", { large: "large and forged ".repeat(500_000) });
@@ -140,7 +144,7 @@ test("forged gossip about an upload neither ends it nor counts as success", asyn
   );
 });
 
-test("a flood is dropped, and an upload goes on", { timeout: 60_000 }, async () => {
+test("drops a datagram flood and still completes an upload", { timeout: 60_000 }, async () => {
   const garbage = randomBytes(600);
   const refused = await victims.refused();
   const before = performance.now();
@@ -174,7 +178,7 @@ const head = (kind: number, count: number): Uint8Array => {
 };
 const bare = (gossip: Gossip): Uint8Array => packetOf(someone(), gossip);
 
-/** What ended 0.6.12, or could end a decoder. */
+/** Datagrams that crashed ciruela 0.6.12, or that could crash a decoder. */
 const BOMBS: readonly (readonly [string, Uint8Array])[] = [
   ["60,000 nested arrays", new Uint8Array(60_000).fill(0x81)],
   ["60,000 nested tags", new Uint8Array(60_000).fill(0xc1)],
@@ -191,7 +195,7 @@ const BOMBS: readonly (readonly [string, Uint8Array])[] = [
   ["65,507 random bytes", randomBytes(65_507)],
 ];
 
-test("no datagram ends a server", async () => {
+test("malformed datagrams do not crash a server", async () => {
   const before = await victims.refused();
   for (const [, bytes] of BOMBS) {
     await stranger.send(target, bytes);

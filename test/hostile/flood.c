@@ -1,9 +1,9 @@
 /*
- * Sends datagrams at a rate that a script cannot: those of a file, one after the other and again, until a signal ends it.
- * Says how many it has sent and at what rate.
+ * Load generator for the flood tests, written in C because Node cannot send fast enough. Sends the datagrams in FILE in a loop
+ * until it receives SIGTERM, then prints the number sent and the rate achieved.
  *
- * usage: flood FROM TO PORT RATE FILE      addresses of IPv4; FILE: of each datagram two bytes of length, most significant
- *                                          first, and its bytes
+ * usage: flood FROM TO PORT RATE FILE      FROM and TO are IPv4 addresses. FILE holds each datagram as a big-endian 16-bit
+ *                                          length followed by the payload.
  */
 #define _GNU_SOURCE
 #include <arpa/inet.h>
@@ -15,7 +15,7 @@
 #include <time.h>
 
 #define DATAGRAMS_MAX 4096
-#define TURN_NS 1000000L /* a millisecond */
+#define TURN_NS 1000000L /* Sleep for 1 ms between batches. */
 
 static volatile sig_atomic_t over = 0;
 static struct iovec parts[DATAGRAMS_MAX];
@@ -68,7 +68,7 @@ int main(int argc, char **argv) {
   if (count == 0 || bind(line, (struct sockaddr *)&from, sizeof from) != 0) fail("bind");
   if (connect(line, (struct sockaddr *)&to, sizeof to) != 0) fail("connect");
   signal(SIGTERM, end);
-  prctl(PR_SET_PDEATHSIG, SIGTERM); /* no test that fails leaves it behind */
+  prctl(PR_SET_PDEATHSIG, SIGTERM); /* Exit with the parent, even if the test fails. */
   double begin = now();
   double sent = 0;
   unsigned at = 0;
@@ -76,7 +76,7 @@ int main(int argc, char **argv) {
     while (sent < (now() - begin) * rate && !over) {
       unsigned some = count - at < 64 ? count - at : 64;
       int done = sendmmsg(line, &all[at], some, 0);
-      /* Nobody may listen just then, or the system may have no room: that was one of them. */
+      /* Sending fails if nothing is listening or the socket buffer is full. Count that datagram as sent and move on. */
       unsigned moved = done > 0 ? (unsigned)done : 1;
       sent += moved;
       at = (at + moved) % count;

@@ -1,4 +1,4 @@
-/** Datagrams at a rate that Node does not reach: a program in C sends them. */
+/** Compiles and runs `flood.c`, which sends datagrams to a test server faster than Node can. */
 import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 
 export type Flood = {
-  /** Ends it: how many datagrams were sent, and how many a second. */
+  /** Stops the flood, and returns the number of datagrams sent and the rate achieved. */
   end(): Promise<{ readonly sent: number; readonly perSecond: number }>;
 };
 
@@ -16,11 +16,11 @@ export type FloodOptions = {
   readonly to: string;
   readonly port: number;
   readonly perSecond: number;
-  /** Sent one after the other, and again. */
+  /** The datagrams to send, repeated in a loop. */
   readonly datagrams: readonly Uint8Array[];
 };
 
-/** Begins at once. Needs a compiler of C: Debian's `gcc`. */
+/** Starts the flood immediately. Requires a C compiler (the Debian package `gcc`). */
 export function flood({ from, to, port, perSecond, datagrams }: FloodOptions): Flood {
   const folder = mkdtempSync(join(tmpdir(), "ciruela-flood-"));
   const program = join(folder, "flood");

@@ -1,11 +1,11 @@
-/** The bound of `victims.ts` holds: a process that takes more memory than its group has is ended. Needs a memory cgroup, and root. */
+/** Verifies that the memory limit used by `victims.ts` is enforced. Requires root and a memory cgroup. */
 import { spawnSync } from "node:child_process";
 import { expect, test } from "vitest";
 import { memoryGroup } from "./memory-group.ts";
 
 const MIB = 1024 * 1024;
 
-test("a process that takes more than its group may have is ended, and counted", () => {
+test("kills a process that exceeds the cgroup's memory limit and counts the kill", () => {
   const group = memoryGroup(`ciruela-${process.pid}`, 64 * MIB);
   if (group === null) throw new Error("no memory cgroup here: the bound is that of resident sizes alone");
   const run = (mib: number) => {

@@ -1,8 +1,8 @@
-/** A process that may have so much memory and no more: the kernel of the machine ends it when it takes more. */
+/** Limits a process's memory with a cgroup, so that Linux kills the process if it exceeds the limit. */
 import { existsSync, mkdirSync, readFileSync, rmdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 
-/** Files of the two kinds of control groups: where groups are made, what limits one, what tells that it was exceeded. */
+/** For cgroup v1 and v2: the root directory, the file that sets the limit and the file that counts OOM kills. */
 const KINDS = [
   { top: "/sys/fs/cgroup/memory", limit: "memory.limit_in_bytes", told: "memory.oom_control" },
   { top: "/sys/fs/cgroup", limit: "memory.max", told: "memory.events" },
@@ -10,15 +10,15 @@ const KINDS = [
 const KILLS = /^oom_kill (\d+)$/m;
 
 export type MemoryGroup = {
-  /** What a command is started under. */
+  /** Command prefix that runs a process inside the cgroup. */
   readonly under: readonly string[];
-  /** How often something in it was ended for want of memory. */
+  /** Returns how many processes in the cgroup the OOM killer has killed. */
   kills(): number;
-  /** After its processes have ended. */
+  /** Removes the cgroup. All its processes must have exited. */
   end(): void;
 };
 
-/** Null where this machine has no such groups, or does not let us make one. */
+/** Creates a cgroup limited to `bytes`. Returns null if memory cgroups are unavailable or we may not create one. */
 export function memoryGroup(name: string, bytes: number): MemoryGroup | null {
   for (const { top, limit, told } of KINDS) {
     const folder = join(top, name);

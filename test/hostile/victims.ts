@@ -1,4 +1,7 @@
-/** Two real servers under attack, what must stay as it was, and the table of outcomes that the run prints. */
+/**
+ * Fixture for the hostile-input tests: two real servers with a memory limit. After each attack, it checks that the
+ * servers are healthy and that no file has changed. It prints a table of outcomes when it is closed.
+ */
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { spawnSync } from "node:child_process";
 import { tmpdir } from "node:os";
@@ -8,12 +11,12 @@ import { until } from "../rig/process.ts";
 import { plant, Rig } from "../rig/rig.ts";
 import { type MemoryGroup, memoryGroup } from "./memory-group.ts";
 
-/** Of one server, whatever is done to it. */
+/** Memory limit for each server, which no attack may cause it to exceed. */
 const MEMORY_MIB_MAX = 256;
 const SERVERS = [1, 2] as const;
-/** In the servers' lists, and not there: an attacker has its address. */
+/** Number of a server that is listed in `peers.txt` but not running. The tests send from its address. */
 export const LISTED = 3;
-/** In nobody's list. */
+/** Number of a host that is not in any server's `peers.txt`. */
 export const STRANGER = 66;
 
 export const CURRENT = { "data.json": '{"rate": 1}\n', "in/large": "large ".repeat(30_000) };
@@ -24,12 +27,12 @@ export class Victims {
   #uploads = 0;
   #pids: readonly number[] = [];
   #before = "";
-  /** The part of the page that these attacks belong to. */
+  /** Heading printed above the table of outcomes. */
   readonly #part: string;
   readonly #lines: string[] = [];
-  /** Of both servers, the most until the last attack. */
+  /** Peak memory of both servers as of the last attack, formatted for printing. */
   #memory = "";
-  /** Of each server; none where the machine has no such groups. */
+  /** One memory cgroup per server. Empty if cgroups are unavailable. */
   readonly #groups: readonly MemoryGroup[];
 
   private constructor(rig: Rig, part: string) {
@@ -44,8 +47,10 @@ export class Victims {
   }
 
   /**
-   * @param net  first three numbers of the servers' addresses, of this test file alone
-   * @param prepare  changes the configuration folder of each server before its start
+   * Starts both servers and uploads an initial image.
+   *
+   * @param net first three octets of the servers' addresses, unique to each test file
+   * @param prepare modifies each server's configuration directory before it starts
    */
   static async create(
     net: string,
@@ -66,7 +71,7 @@ export class Victims {
     return victims;
   }
 
-  /** Datagrams that the first server has refused since its start, as it says itself. */
+  /** Returns the first server's counters of rejected datagrams, from its status page. */
   async refused(): Promise<{ readonly unlisted: number; readonly undecodable: number }> {
     const page = (await this.rig.page(1)) as {
       datagrams_refused: { unlisted: number; undecodable: number };
@@ -78,7 +83,9 @@ export class Victims {
     return plant(this.rig.path("trees", name), files);
   }
 
-  /** An honest upload, until both servers have it; how long that took. Nothing else changes meanwhile. */
+  /**
+   * Performs a valid upload, checks that nothing else changed, and returns the milliseconds until both servers had it.
+   */
   async upload(name: string, files: Readonly<Record<string, string>>): Promise<number> {
     const { rig } = this;
     const source = this.tree(name, files);
@@ -92,7 +99,7 @@ export class Victims {
     return took;
   }
 
-  /** An upload that ended otherwise belongs to what is there; nothing else may be new. */
+  /** Adds an image that the test uploaded itself to the expected state, and checks that nothing else changed. */
   async adopt(name: string): Promise<void> {
     await until("both servers have it", () =>
       SERVERS.every((each) => existsSync(join(this.rig.rootOf(each), name))),
@@ -101,7 +108,10 @@ export class Victims {
     this.#before = this.#look();
   }
 
-  /** After an attack: nothing is other than it was, and an honest upload works. */
+  /**
+   * Checks that the servers survived an attack with their files unchanged and still accept uploads, then records the
+   * outcome.
+   */
   async judge(attack: string, outcome: string): Promise<void> {
     const { rig } = this;
     for (const [at, each] of SERVERS.entries()) {
@@ -148,7 +158,7 @@ export class Victims {
     if (was !== is) throw new Error(`${when}: there was ${was}, there is ${is}`);
   }
 
-  /** Contents of all that is synchronised, and of what must never be touched. */
+  /** Returns checksums of all synchronised files, and of the outside directory that servers must never touch. */
   #look(): string {
     const roots = [...SERVERS.map((each) => this.rig.rootOf(each)), this.outside];
     const script = 'find "$@" -type f -not -path "*/.tmp.*" -exec sha1sum {} + | sort -k2';
@@ -156,7 +166,7 @@ export class Victims {
   }
 }
 
-/** The most that a process ever had resident. */
+/** Returns the peak resident memory of a process, in MiB. */
 function memoryOf(pid: number): number {
   const kib = /^VmHWM:\s+(\d+) kB/m.exec(readFileSync(`/proc/${pid}/status`, "utf8"))?.[1];
   return Math.ceil(Number(kib) / 1024);

@@ -1,4 +1,4 @@
-/** What tests of servers that follow each other begin with: an image that is uploaded, peers with features, and connections. */
+/** Fixtures for tests of servers that download an image together: the image, peers with features, and connections. */
 import type { Address, ConnId } from "../../kernel/ids.ts";
 import { encodePacket } from "../../kernel/wire/packet.ts";
 import {
@@ -14,7 +14,7 @@ import {
 } from "./rig.ts";
 
 export const IMAGE = imageOf(7);
-/** The version that these tests upload, as a follower names it. */
+/** The version that these tests upload, in the form that a `Follow` notification carries. */
 export const VERSION = {
   path: pathOf("a"),
   image: IMAGE,
@@ -22,7 +22,7 @@ export const VERSION = {
   signatures: [new Uint8Array(64).fill(1)],
 };
 
-/** Peers 1 and 2 speak `follow`. */
+/** Returns a started server whose peers 1 and 2 support the `follow` feature. */
 export function startedWithPeers(options: RigOptions = {}): Rig {
   const rig = createRig(options);
   rig.start();
@@ -39,7 +39,7 @@ export function startedWithPeers(options: RigOptions = {}): Rig {
   return rig;
 }
 
-/** A connection from a client or a peer, with the features that it offers. */
+/** Opens an incoming connection from a client or peer that offers the given features. */
 export function open(rig: Rig, conn: number, address: string, offer?: string): void {
   rig.feed({
     kind: "conn_open",

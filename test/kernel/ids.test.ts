@@ -1,3 +1,4 @@
+/** Tests the parsing and ordering of virtual paths, and the conversions between bytes and text. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import {
@@ -37,11 +38,11 @@ test.each([
   "/a\0b",
   "/a\ud800",
   `/${"x".repeat(1024)}`,
-])("%j is no virtual path", (text) => {
+])("rejects %j as a virtual path", (text) => {
   expect(parseVPath(text)).toBeNull();
 });
 
-test("the parts of a virtual path", () => {
+test("splits and joins virtual paths", () => {
   const path = parseVPath("/project/app/v1") as VPath;
   expect([keyOf(path), levelOf(path), parentOf(path), nameOf(path), suffixOf(path)]).toEqual([
     "project",
@@ -60,12 +61,12 @@ test("the parts of a virtual path", () => {
   ]);
 });
 
-test("paths are ordered by components, not as plain text", () => {
+test("orders paths by component rather than as plain text", () => {
   const paths = ["/a-b", "/a/b", "/a", "/ab", "/a.b"] as VPath[];
   expect(paths.toSorted(compareVPath)).toEqual(["/a", "/a/b", "/a-b", "/a.b", "/ab"]);
 });
 
-test("the order of texts is the order of their UTF-8 bytes", () => {
+test("orders strings by their UTF-8 bytes", () => {
   const text = fc.string({ unit: "binary" });
   fc.assert(
     fc.property(text, text, (a, b) => {
@@ -73,10 +74,11 @@ test("the order of texts is the order of their UTF-8 bytes", () => {
       expect(Math.sign(compareText(a, b))).toBe(want);
     }),
   );
-  expect(compareText("\uffff", "\u{10000}")).toBeLessThan(0); // UTF-16 units would say the opposite
+  // Comparing UTF-16 code units would give the opposite order.
+  expect(compareText("\uffff", "\u{10000}")).toBeLessThan(0);
 });
 
-test("bytes, byte strings, hex and text turn into each other and back", () => {
+test("round-trips bytes through byte strings, hex and text", () => {
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 300 }), (bytes) => {
       expect(bytesOf(byteString(bytes))).toEqual(bytes);
@@ -94,7 +96,7 @@ test("bytes, byte strings, hex and text turn into each other and back", () => {
 });
 
 test.each([[[0xc0, 0x80]], [[0xed, 0xa0, 0x80]], [[0xf8, 0x88, 0x80, 0x80, 0x80]], [[0xe2, 0x82]], [[0x80]]])(
-  "bytes %j are not text",
+  "rejects the bytes %j as invalid UTF-8",
   (bytes) => {
     expect(utf8Decode(new Uint8Array(bytes))).toBeNull();
   },

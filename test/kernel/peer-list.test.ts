@@ -1,3 +1,4 @@
+/** Tests how the names in `peers.txt` are resolved, refreshed and turned into updates of the peer addresses. */
 import { expect, test } from "vitest";
 import type { Address, MonoMs } from "../../kernel/ids.ts";
 import {
@@ -13,7 +14,7 @@ const at = (seconds: number) => (seconds * 1_000) as MonoMs;
 const to = (...addresses: readonly string[]) => addresses as readonly Address[];
 const names = (...texts: readonly string[]) => texts.map((text) => ({ text, name: `${text}:1` }));
 
-test("each name is asked once, again after a minute, or two seconds when it does not resolve", () => {
+test("resolves each name once, then again after a minute, or after two seconds if the lookup failed", () => {
   const list = createPeerList();
   setNames(list, names("a", "b"), at(0));
   expect(dueNames(list, at(0))).toEqual(names("a", "b"));
@@ -26,7 +27,7 @@ test("each name is asked once, again after a minute, or two seconds when it does
   expect(dueNames(list, at(160))).toEqual(names("a"));
 });
 
-test("an answer of none keeps what was known; another one takes its place after a while; each address is told once", () => {
+test("keeps addresses after an empty DNS result, retires replaced ones after ten minutes, and lists each address once", () => {
   const list = createPeerList();
   setNames(list, names("a", "b"), at(0));
   dueNames(list, at(0));
@@ -52,7 +53,7 @@ test("an answer of none keeps what was known; another one takes its place after 
   ]);
 });
 
-test("a name that answers with some of its many servers has all of them; a bound is said", () => {
+test("accumulates partial DNS results for a name, and reports when it exceeds the address limit", () => {
   const list = createPeerList();
   setNames(list, names("all"), at(0));
   const some = (from: number, count: number) =>
@@ -68,11 +69,11 @@ test("a name that answers with some of its many servers has all of them; a bound
   expect(cut?.troubles).toEqual([
     { name: "all", what: expect.stringMatching(/1200 addresses, but only 1000/) },
   ]);
-  learned(list, "all", some(0, 1_200).toReversed(), at(2)); // name servers rotate their answers
+  learned(list, "all", some(0, 1_200).toReversed(), at(2)); // DNS servers rotate their results.
   expect(newsOf(list, at(2))).toBeNull();
 });
 
-test("a name that does not resolve is told once, after ten seconds, and until it does", () => {
+test("reports an unresolvable name once after ten seconds, and clears the error when it resolves", () => {
   const list = createPeerList();
   setNames(list, names("gone"), at(0));
   const told: (readonly string[])[] = [];
@@ -87,7 +88,7 @@ test("a name that does not resolve is told once, after ten seconds, and until it
   expect(newsOf(list, at(100))).toEqual({ peers: [{ address: "x", name: "gone" }], troubles: [] });
 });
 
-test("a list that is emptied may be about to be written: the peers of before stay for a minute", () => {
+test("keeps the previous peers for a minute when the file becomes empty, in case it is being rewritten", () => {
   const list = createPeerList();
   setNames(list, names("a"), at(0));
   dueNames(list, at(0));
@@ -102,7 +103,7 @@ test("a list that is emptied may be about to be written: the peers of before sta
   expect(newsOf(list, at(70))).toEqual({ peers: [], troubles: [] });
 });
 
-test("of a service clients are told the addresses", () => {
+test("names the peers behind an SRV record by their IP addresses", () => {
   const list = createPeerList();
   setNames(list, names("_ciruela._tcp.a"), at(0));
   dueNames(list, at(0));
@@ -110,7 +111,7 @@ test("of a service clients are told the addresses", () => {
   expect(newsOf(list, at(0))?.peers.map(({ name }) => name)).toEqual(["10.0.0.1", "fe80::1"]);
 });
 
-test("a name that leaves the file takes its addresses along, and one that stays keeps them", () => {
+test("drops the addresses of a name that is removed from the file, and keeps those of the other names", () => {
   const list = createPeerList();
   setNames(list, names("a", "b"), at(0));
   dueNames(list, at(0));
@@ -119,7 +120,7 @@ test("a name that leaves the file takes its addresses along, and one that stays 
   newsOf(list, at(0));
   setNames(list, names("b", "c"), at(0));
   expect(newsOf(list, at(0))?.peers).toEqual([{ address: "y", name: "b" }]);
-  learned(list, "a", to("x"), at(1)); // too late
+  learned(list, "a", to("x"), at(1)); // A late result for the removed name.
   expect(newsOf(list, at(1))).toBeNull();
   expect(dueNames(list, at(1))).toEqual(names("c"));
 });

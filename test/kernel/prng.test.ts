@@ -1,3 +1,4 @@
+/** Tests the seeded random number generator against a reference implementation, and the distribution of its helpers. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import {
@@ -16,7 +17,7 @@ import {
 const MASK = 0xffff_ffffn;
 const rotate = (word: bigint, by: bigint) => ((word << by) | (word >> (32n - by))) & MASK;
 
-/** The published C program, word for word, in wide integers. */
+/** Reference implementation: the published C code of xoshiro128**, transcribed with BigInt. */
 function twin(state: bigint[]): bigint {
   const [a = 0n, b = 0n, c = 0n, d = 0n] = state;
   const result = (rotate((b * 5n) & MASK, 7n) * 9n) & MASK;
@@ -32,7 +33,7 @@ function twin(state: bigint[]): bigint {
   return result;
 }
 
-test("the generator is xoshiro128**", () => {
+test("matches the reference implementation of xoshiro128**", () => {
   const one: Prng = { a: 1, b: 2, c: 3, d: 4 };
   expect([next(one), next(one), next(one), next(one)]).toEqual([11520, 0, 5927040, 70819200]);
   const word = fc.integer({ min: 0, max: 0xffff_ffff });
@@ -48,7 +49,7 @@ test("the generator is xoshiro128**", () => {
 
 const first = (prng: Prng) => [next(prng), next(prng)].join();
 
-test("streams of one seed are told apart by their identity, and repeat", () => {
+test("derives a distinct, reproducible stream for each key", () => {
   expect(first(keyed(7, "node", "n1"))).toBe(first(keyed(7, "node", "n1")));
   const all = [
     keyed(7),
@@ -64,28 +65,28 @@ test("streams of one seed are told apart by their identity, and repeat", () => {
   expect(new Set(all).size).toBe(all.length);
 });
 
-test("first words of neighbouring streams are spread evenly", () => {
+test("distributes the first outputs of streams with similar keys uniformly", () => {
   const buckets = Array.from({ length: 16 }, () => 0);
   for (let n = 0; n < 16_000; n++) {
     const bucket = next(keyed(1, "x", String(n))) >>> 28;
     buckets[bucket] = (buckets[bucket] ?? 0) + 1;
   }
   const chiSquare = buckets.reduce((sum, seen) => sum + (seen - 1000) ** 2 / 1000, 0);
-  expect(chiSquare).toBeLessThan(45); // 15 degrees of freedom: above it once in 10,000
+  expect(chiSquare).toBeLessThan(45); // With 15 degrees of freedom, a uniform source exceeds 45 once in 10,000 runs.
 });
 
-test("a bounded draw stays below its bound and has no bias from the rest of 2^32", () => {
+test("draws integers below a limit without modulo bias", () => {
   const prng = keyed(5, "below");
-  const bound = 3 * 2 ** 30; // plain modulo would draw the lower third twice as often
+  const bound = 3 * 2 ** 30; // Plain modulo would draw the lowest third twice as often as the others.
   let low = 0;
   for (let n = 0; n < 9000; n++) if (below(prng, bound) < 2 ** 30) low += 1;
-  expect(Math.abs(low - 3000)).toBeLessThan(200); // 4.5 standard deviations; with bias it is 4500
+  expect(Math.abs(low - 3000)).toBeLessThan(200); // 200 is 4.5 standard deviations. A biased draw would give 4,500.
   fc.assert(fc.property(fc.integer({ min: 1, max: 2 ** 32 }), (n) => below(prng, n) < n));
   for (const wrong of [0, -1, 1.5, 2 ** 32 + 1, Number.NaN])
     expect(() => below(prng, wrong)).toThrow(/bound/);
 });
 
-test("a chance of 0 never happens and one of all always does", () => {
+test("never succeeds with probability 0, and always with probability 1", () => {
   const prng = keyed(5, "chance");
   let hits = 0;
   for (let n = 0; n < 1000; n++) {
@@ -96,7 +97,7 @@ test("a chance of 0 never happens and one of all always does", () => {
   expect(Math.abs(hits - 100)).toBeLessThan(45);
 });
 
-test("shuffling keeps the items, leaves the input alone and reaches every order", () => {
+test("shuffles without modifying its input, and can produce every permutation", () => {
   const prng = keyed(5, "shuffle");
   const items = [1, 2, 3, 4];
   const orders = new Set(Array.from({ length: 1000 }, () => shuffle(prng, items).join()));
@@ -107,7 +108,7 @@ test("shuffling keeps the items, leaves the input alone and reaches every order"
   expect(sample(prng, items, 0)).toEqual([]);
 });
 
-test("a few of many are those that come first when many are taken", () => {
+test("samples the same items that a full shuffle would put first", () => {
   fc.assert(
     fc.property(fc.nat(1_000), fc.nat(60), (size, count) => {
       const items = Array.from({ length: size }, (_, at) => at);
@@ -117,7 +118,7 @@ test("a few of many are those that come first when many are taken", () => {
   );
 });
 
-test("a key is the beginning of an identity, absorbed once", () => {
+test("gives the same stream for a precomputed key prefix as for the full key", () => {
   const text = fc.string({ unit: "binary" });
   fc.assert(
     fc.property(text, text, text, (seed, one, last) => {
@@ -126,7 +127,7 @@ test("a key is the beginning of an identity, absorbed once", () => {
   );
 });
 
-test("those that fit are found in a long list without a look at all of it, each as likely", () => {
+test("samples matching items uniformly without scanning the whole list", () => {
   fc.assert(
     fc.property(fc.nat(600), fc.nat(8), fc.integer({ min: 1, max: 9 }), (size, count, every) => {
       const items = Array.from({ length: size }, (_, at) => at);
@@ -144,6 +145,6 @@ test("those that fit are found in a long list without a look at all of it, each 
       seen.set(each, (seen.get(each) ?? 0) + 1);
   expect(looks).toBeLessThan(4_000 * 8);
   expect(seen.size).toBe(200);
-  // 40 each, within five standard deviations.
+  // Each item is expected 40 times; the tolerance is five standard deviations.
   for (const times of seen.values()) expect(Math.abs(times - 40)).toBeLessThan(32);
 });

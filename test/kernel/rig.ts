@@ -1,4 +1,7 @@
-/** One node, event by event: what the disk and the verifier are asked stays open until a test answers it. */
+/**
+ * Test rig that drives a single node one event at a time. Disk and verification requests stay pending until the test
+ * completes them.
+ */
 import {
   type Config,
   DEFAULT_LIMITS,
@@ -63,7 +66,7 @@ export const LAST_RUN: Omit<LastRun, "problems" | "complete"> = {
   listed: [],
 };
 
-/** The packet of a server at rest that has no base directory. */
+/** The gossip message of an idle server that has no base directories. */
 export const NOTHING: BaseDirs = {
   type: "BaseDirs",
   inProgress: new Map(),
@@ -73,12 +76,15 @@ export const NOTHING: BaseDirs = {
   complete: new Map(),
 };
 
-/** Signed at these times, by bytes that only `rig.verify` takes for signatures. */
+/** Returns a state with a dummy signature for each timestamp. Only `rig.verify` accepts these signatures. */
 export function stateOf(image: ImageId, ...timestamps: readonly number[]): SignedState {
   return { image, signatures: timestamps.map((timestamp) => ({ timestamp, bytes: new Uint8Array(64) })) };
 }
 
-/** What a start finds at a path: this state, and nothing else but what `more` says. */
+/**
+ * Returns the start-up scan result for a path that has the state `committed` and nothing else, unless `more` overrides
+ * a field.
+ */
 export function found(
   path: VPath,
   committed: SignedState | null,
@@ -112,7 +118,7 @@ export function directoryOf(key: string, more: RigOptions["settings"] = {}): Dir
   });
 }
 
-/** The keep list of `site` has these lines, or cannot be read. */
+/** Returns the event for loading the keep list of `site` with these lines. Null means that the file is unreadable. */
 export function keepList(lines: readonly string[] | null): Event {
   const place = { key: "site", numLevels: 1, roots: ["/srv/site"] };
   if (lines === null) return { kind: "keep_list", place, file: { kind: "unread", why: "no such file" } };
@@ -161,7 +167,7 @@ export function createRig(more: RigOptions = {}) {
     for (const effect of effects) {
       all.push(effect);
       if (effect.kind === "disk" && effect.request.kind === "save_time") {
-        // The time is written down every minute: that is answered at once.
+        // The node saves its clock every minute. Complete that write immediately, so that tests need not.
         step(
           node,
           { kind: "disk_done", op: effect.op, result: { ok: true, value: { kind: "done" } } },
@@ -177,11 +183,11 @@ export function createRig(more: RigOptions = {}) {
     node,
     pending,
     verifies,
-    /** Every effect so far. */
+    /** All effects that the node has emitted so far. */
     all,
     feed,
     now,
-    /** Sets the wall clock. */
+    /** Shifts the wall clock by `ms` without changing the monotonic clock. */
     setClock(ms: number): void {
       error += ms;
     },
@@ -189,7 +195,7 @@ export function createRig(more: RigOptions = {}) {
       mono += ms;
       return mono >= wakeAt(node) ? feed({ kind: "wake" }) : [];
     },
-    /** Keys and peers are read, and the server asks its disk what the last run has left. */
+    /** Supplies keys and peers, which makes the node request recovery from its disk. */
     begin(): void {
       const master = ["11".repeat(32) as PublicKey];
       feed({ kind: "keys_changed", keys: { master, named: new Map(), ending: [] } });
@@ -217,7 +223,7 @@ export function createRig(more: RigOptions = {}) {
       }
       return effects;
     },
-    /** Answers the oldest open request of a kind. */
+    /** Completes the oldest pending disk request of the given kind. */
     disk(kind: DiskRequest["kind"], result: DiskResult): readonly Effect[] {
       const at = pending.findIndex(({ request }) => request.kind === kind);
       const found = pending[at];
@@ -229,12 +235,15 @@ export function createRig(more: RigOptions = {}) {
     done(kind: DiskRequest["kind"], value: DiskValue = { kind: "done" }): readonly Effect[] {
       return rig.disk(kind, { ok: true, value });
     },
-    /** The disk has the index of an image of so many blocks, and all of these but the missing ones. */
+    /** Completes the index load and the stage preparation for an image. The stage has all blocks except `missing`. */
     prepare(image: ImageId, blocks = 1, missing: readonly number[] = []): readonly Effect[] {
       rig.done("load_index", { kind: "index", index: indexOf(image, blocks) });
       return rig.done("prepare_stage", stageLacking(blocks, missing));
     },
-    /** The disk takes the promise of an image of one block, has that block already, and commits. */
+    /**
+     * Completes every disk step, from the upload record to the commit, for a one-block image whose block is already
+     * present.
+     */
     commit(image: ImageId): readonly Effect[] {
       rig.done("put_promise");
       rig.prepare(image);
@@ -256,7 +265,7 @@ export function createRig(more: RigOptions = {}) {
       const bytes = encodePacket({ machine, yourConfig: node.directories.digest, message });
       return feed({ kind: "datagram", from: addressOf(from), bytes });
     },
-    /** All of its signatures hold. */
+    /** Completes the oldest pending verification with all signatures valid. */
     verify(): readonly Effect[] {
       const op = verifies.shift();
       if (op === undefined) throw new Error("nothing to verify");
@@ -281,7 +290,10 @@ export function createRig(more: RigOptions = {}) {
   return rig;
 }
 
-/** A server to which a client (connection 2) has uploaded an image, and which has promised to fetch it. */
+/**
+ * Returns a server that has accepted an upload of `image` from the client on connection 2 and has written its upload
+ * record.
+ */
 export function promised(image: ImageId, more: RigOptions = {}): Rig {
   const rig = createRig(more);
   rig.start();
@@ -310,7 +322,7 @@ export function sentPackets(
   });
 }
 
-/** One file of so many whole blocks; their hashes are their numbers. */
+/** Builds an index with one file of `blocks` full blocks. Each block's hash is its number. */
 export function indexOf(image: ImageId, blocks: number): PackedIndex {
   const builder = createBuilder("blake2b/256", 32_768);
   addDirectory(builder, "/" as ByteString);
@@ -323,7 +335,7 @@ export function indexOf(image: ImageId, blocks: number): PackedIndex {
 
 export const hashOfNumber = (block: number): BlockHash => block.toString(16).padStart(64, "0") as BlockHash;
 
-/** A stage in which these blocks are missing. */
+/** Returns the result of preparing a stage in which the given blocks are missing. */
 export function stageLacking(blocks: number, missing: readonly number[]): DiskValue {
   const stored = new Uint8Array(Math.ceil(blocks / 8)).fill(0xff);
   for (const block of missing) stored[block >> 3] = (stored[block >> 3] ?? 0) & ~(1 << (block & 7));
@@ -331,9 +343,9 @@ export function stageLacking(blocks: number, missing: readonly number[]): DiskVa
   return { kind: "stage", stored, linkedBlocks: 0, linkedBytes: 0, reusedBlocks: reused, reusedBytes: 0 };
 }
 
-/** What a holder of an image with full blocks answers to a request for some of them. */
+/** Returns a `GetBlocks` response that contains every requested block at full size. */
 export function fullBlocks(request: Request): Response {
-  if (request.type !== "GetBlocks") throw new Error(`${request.type} asks for no blocks by their numbers`);
+  if (request.type !== "GetBlocks") throw new Error(`${request.type} is not a GetBlocks request`);
   const count = request.blocks.length;
   const given = Uint8Array.from(
     { length: Math.ceil(count / 8) },

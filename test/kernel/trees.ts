@@ -1,4 +1,4 @@
-/** Trees as plain objects, their indexes by an own, slow rule, and any of them for properties. */
+/** Fixtures for index tests: trees as plain objects, conversion to and from indexes, and a fast-check generator. */
 import fc from "fast-check";
 import {
   addDirectory,
@@ -12,15 +12,18 @@ import { entryOf, firstBlockOf } from "../../kernel/index/view.ts";
 import type { ByteString } from "../../kernel/text.ts";
 
 export type Leaf =
-  /** All bytes of all block hashes are `mark`. */
+  /** Every byte of the file's block hashes equals `mark`, which stands in for its content. */
   | { readonly size: number; readonly mark: number; readonly executable: boolean }
   | { readonly target: string };
-/** Absolute path to what stands there; directories are those that the paths need. */
+/** Maps each absolute path to its file or link. Directories are implied by the paths. */
 export type Tree = Readonly<Record<string, Leaf>>;
 
 const order = (a: string, b: string) => (a < b ? -1 : 1);
 
-/** In index order: files and links of a directory by name, then its sub-directories. */
+/**
+ * Builds the index of a tree, ordering entries independently of the code under test: files and links by name, then
+ * subdirectories.
+ */
 export function indexOf(tree: Tree): IndexBody {
   const builder = createBuilder("blake2b/256", 32_768);
   const marks: number[] = [];
@@ -47,7 +50,7 @@ export function indexOf(tree: Tree): IndexBody {
   return body;
 }
 
-/** The same backwards; empty directories are lost. */
+/** Converts an index back to a tree. Empty directories are lost. */
 export function treeOf(index: IndexBody): Tree {
   const out: Record<string, Leaf> = {};
   for (let at = 0; at < index.entryCount; at++) {
@@ -71,7 +74,7 @@ const leaf: fc.Arbitrary<Leaf> = fc.oneof(
   fc.record({ target: fc.constantFrom("x", "../y") }),
 );
 
-/** Names of files and of directories may meet: then the directory is left out. */
+/** Generates a random tree. If a file and a directory have the same name, the directory is dropped. */
 export const anyTree: fc.Arbitrary<Tree> = fc
   .dictionary(
     fc.tuple(fc.constantFrom("", "a/", "d2/", "d2/e/"), names).map(([folder, own]) => `/${folder}${own}`),
@@ -85,7 +88,7 @@ export const anyTree: fc.Arbitrary<Tree> = fc
     );
   });
 
-/** The second tree over a part of the first. */
+/** Returns `two` overlaid on `one`, omitting the entry of `one` at position `left` and any that conflict with `two`. */
 export function mixed(one: Tree, two: Tree, left: number): Tree {
   const meets = (path: string): boolean =>
     Object.keys(two).some((other) => other.startsWith(`${path}/`) || path.startsWith(`${other}/`));

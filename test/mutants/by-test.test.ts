@@ -1,4 +1,4 @@
-/** What the command says of a test that sees its bug, and of tests that do not. */
+/** Tests the runner that applies a mutant to the source and checks whether the named unit test kills it. */
 import { existsSync } from "node:fs";
 import { mkdir, mkdtemp, readFile, realpath, rm, symlink, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -35,13 +35,13 @@ const mutant = (title: string, after = "a - b"): Tested => ({
   test: { file: "test/add.test.ts", title },
 });
 
-test("a title is found with anything in the place of what a row fills in", () => {
+test("matches a test title with any text in place of its placeholders", () => {
   const pattern = new RegExp(patternOf("of $kind (%s) it is $1.5?"));
   for (const title of ["of a (b) it is $1.5?", "group of a (b) it is $1.5?"]) expect(title).toMatch(pattern);
   for (const title of ["of a (b) it is $1x5?", "of a (b) it is $1.5? no"]) expect(title).not.toMatch(pattern);
 });
 
-test("a bug is killed, survives, has no test, or one that is red without it", {
+test("distinguishes killed and surviving mutants, missing tests, and tests that fail without the mutant", {
   timeout: 120_000,
 }, async () => {
   const folder = await makeFolder();
@@ -56,7 +56,7 @@ test("a bug is killed, survives, has no test, or one that is red without it", {
       ["is red", "RED WITHOUT IT"],
       ["sum", "NO TEST"],
       ["%i and %i", "killed"],
-      ["sums", "SURVIVED"], // it does not compile: that is no test that sees it
+      ["sums", "SURVIVED"], // A compile error does not count as a kill.
     ]);
     expect(await readFile(join(folder, "kernel/add.ts"), "utf8")).toBe(SOURCE);
   } finally {
@@ -68,7 +68,7 @@ test.each([
   ["TIMED OUT", LOOP, 1_000],
   ["DIED", `(process.kill(process.ppid, "SIGKILL"), a + b)`, undefined],
 ])(
-  "a test that has no end of its own is %s, and not killed",
+  "reports %s instead of a kill when the test does not finish normally",
   { timeout: 120_000 },
   async (says, after, ms) => {
     const folder = await makeFolder();
@@ -83,7 +83,7 @@ test.each([
   },
 );
 
-test("a stop leaves no process behind, also none in an endless loop", {
+test("leaves no process running after an abort, even one in an infinite loop", {
   timeout: 120_000,
 }, async () => {
   const folder = await makeFolder();

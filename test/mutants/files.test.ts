@@ -1,4 +1,4 @@
-/** The files of this folder fit the sources and the tests. Nothing is planted here. */
+/** Checks that the `.mutant` files and mistakes.txt match the current sources and tests. No mutant is run here. */
 import { expect, test } from "vitest";
 import { readMistakes } from "../../sim/cli/bugs/mistakes.ts";
 import { formatMistake, formatResult, type Result, summaryOf } from "../../sim/cli/bugs/report.ts";
@@ -15,20 +15,26 @@ import {
 const bugs = allMutants();
 const mistakes = readMistakes();
 
-/** How many mistakes each part has; weaknesses, with `W`, have gaps in their numbers. */
+/** Number of known 0.6.12 bugs in each category. Weaknesses (`W`) are omitted because their numbering has gaps. */
 const PARTS = { S: 15, C: 11, B: 31, K: 11 };
 
-/** A title as it is written between quotes; the id and the text of a row of `test.each` may be apart. */
+/**
+ * Returns true if the file contains a test with this title. In a `test.each` row, the ID and the text may be separate
+ * strings.
+ */
 function exists({ file, title }: NamedTest): boolean {
   if (file.endsWith(".story")) return sourceOf(file).includes(`\n# ${title}\n`);
   const literal = (text: string): string => text.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&");
   const quoted = (part: string): string =>
     `(?:"${literal(part.replaceAll('"', '\\"'))}"|\`${literal(part)}\`)`;
-  const [id = "", ...rest] = title.split(" ");
+  // A table's title template may add a common ending to the ID and the label of each row.
+  const endings = Array.from(sourceOf(file).matchAll(/"%s %s( [^"]+)"/g), ([, ending = ""]) => ending);
+  const ending = endings.find((each) => title.endsWith(each)) ?? "";
+  const [id = "", ...rest] = title.slice(0, title.length - ending.length).split(" ");
   return new RegExp(`${quoted(title)}|${quoted(id)},\\s+${quoted(rest.join(" "))}`).test(sourceOf(file));
 }
 
-test("each bug fits one place of the kernel as it is", () => {
+test("every mutant applies to exactly one location in the current kernel", () => {
   for (const origin of ORIGINS)
     expect(bugs.filter((bug) => bug.origin === origin).length, origin).toBeGreaterThanOrEqual(20);
   for (const bug of bugs) {
@@ -38,12 +44,12 @@ test("each bug fits one place of the kernel as it is", () => {
   }
 });
 
-test("each test that a bug or a mistake names is there", () => {
+test("every test that a mutant or a known 0.6.12 bug refers to exists", () => {
   const named = [...bugs.flatMap((bug) => bug.test ?? []), ...mistakes.flatMap(({ tests }) => tests)];
   expect(named.filter((each) => !exists(each))).toEqual([]);
 });
 
-test("each mistake of 0.6.12 is listed once, with something that keeps it out", () => {
+test("every known 0.6.12 bug is listed once, with a safeguard or a reason for accepting it", () => {
   const ids = Object.entries(PARTS).flatMap(([part, count]) =>
     Array.from({ length: count }, (_, at) => `${part}${at + 1}`),
   );
@@ -52,12 +58,12 @@ test("each mistake of 0.6.12 is listed once, with something that keeps it out", 
   expect(numbers).toEqual([...new Set(numbers)].toSorted((a, b) => a - b));
   for (const { id, bugs: planted, tests, see, accepted } of mistakes) {
     expect([...planted, ...tests, ...see, ...accepted], id).not.toEqual([]);
-    // Only a weakness refers to another mistake, and never to a weakness: no circle.
+    // Only a weakness may refer to another entry, and never to a weakness, so references cannot form a cycle.
     for (const other of see) expect([ids.includes(id), ids.includes(other)], id).toEqual([false, true]);
   }
 });
 
-test("the mistakes name all bugs of 0.6.12, and otherwise only bugs that the simulator searches for", () => {
+test("the list of known bugs refers to every 0.6.12 mutant, and otherwise only to simulator mutants", () => {
   const named = new Set(mistakes.flatMap((mistake) => mistake.bugs));
   const old = bugs.filter(({ origin }) => origin === "0.6.12").map(({ name }) => name);
   expect(old.filter((name) => !named.has(name))).toEqual([]);
@@ -65,7 +71,7 @@ test("the mistakes name all bugs of 0.6.12, and otherwise only bugs that the sim
   expect([...named].filter((name) => !old.includes(name) && !simulated.includes(name))).toEqual([]);
 });
 
-test("a known bug of 0.6.12 is printed with the planted bugs and tests that guard against it", () => {
+test("prints a known 0.6.12 bug with the mutants and tests that guard against it", () => {
   const text = mistakes.map((mistake) => formatMistake(mistake, bugs)).join("\n");
   expect(text).toContain(
     "S1: 0.6.12 accepts an index without comparing it with its hash\n  planted as S1-index-not-hashed, found by test/",
@@ -76,7 +82,7 @@ test("a known bug of 0.6.12 is printed with the planted bugs and tests that guar
 
 const TEXT = "// why\nfile a.ts\n- one\n+ two\n";
 
-test("a search prints the result for each bug, and a summary", () => {
+test("formats the search result for each mutant, and a summary", () => {
   const some = ["a", "b", "c", "d"].map((name) => parseMutant(name, `${TEXT}origin fix: 635d971\n`));
   const unfound = { seed: null, tried: 90, kept: null, oracle: null, lines: null };
   const results = new Map<string, Result>([
@@ -94,7 +100,7 @@ test("a search prints the result for each bug, and a summary", () => {
   );
 });
 
-test("a bug says how it is found", () => {
+test("parses the test and the script that detect a mutant", () => {
   const bug = parseMutant("x", `${TEXT}test b.test.ts > a > b\nscript x y\n> seed 1\n> run until 1s\n`);
   expect(bug).toMatchObject({ why: "why", origin: "simulator", test: { file: "b.test.ts", title: "a > b" } });
   expect(bug.scripts).toEqual([{ oracles: ["x", "y"], text: "seed 1\nrun until 1s\n" }]);
@@ -108,7 +114,7 @@ test.each([
   [`${TEXT}origin 0.6.12\n`, "test FILE > title"],
   [`${TEXT}script went_back\n`, "`>` lines"],
   [`${TEXT}+three\n`, "unrecognised line: +three"],
-])("a wrong file is refused with its name: %j", (text, what) => {
+])("rejects a malformed mutant file and names it: %j", (text, what) => {
   expect(() => parseMutant("X1-x", text)).toThrow(what);
   expect(() => parseMutant("X1-x", text)).toThrow("X1-x.mutant");
 });
@@ -119,12 +125,12 @@ test.each([
     "kernel/assert.ts",
     /x\.mutant does not apply: kernel\/assert\.ts contains this text 0 times instead of once: no such line$/,
   ],
-])("a bug in %s that fits no place is refused, also with the line ends of Windows", (file, words) => {
+])("rejects a mutant that does not apply to %s, even with CRLF line endings", (file, words) => {
   const bug = parseMutant("x", `// why\r\norigin planted\r\nfile ${file}\r\n- no such line\r\n`);
   expect(() => fitting(bug)).toThrow(words);
 });
 
-test("a bug whose line is not there, or there twice, is refused", () => {
+test("rejects a mutant whose original text is missing or occurs twice", () => {
   const bug = parseMutant("x", TEXT);
   expect(mutate("zero\none\n", bug)).toBe("zero\ntwo\n");
   expect(() => mutate("zero\n", bug)).toThrow("0 times");

@@ -1,5 +1,7 @@
 /**
- * Bugs are planted and found. After a change of the kernel, this checks in a second or two that every bug still fits its place:
+ * Checks that the simulator detects mutants (injected bugs), and tests its commands on the resulting failures.
+ *
+ * After changing the kernel, run this quick check that every mutant still applies:
  *
  *   npx vitest run test/mutants/files.test.ts
  */
@@ -15,8 +17,8 @@ import { simHere as sim, simulator } from "../sim/program.ts";
 const { fed } = simulator();
 
 /**
- * Some of the bugs, with the promise that each breaks, found by seeds: from one that finds it in a short run, on to others
- * for when the plans have changed.
+ * Mutants that are detected by a seed search, each with the oracle that it violates. Each range starts at a seed that
+ * fails in a short run, and includes further seeds in case the scenario generator changes.
  */
 const BY_SEEDS: Readonly<Record<string, readonly [oracle: RegExp, seeds: string]>> = {
   files_not_synced: [/mixed_tree/, "208..267"],
@@ -29,19 +31,19 @@ const SCRIPTS = BUGS.flatMap(({ name, scripts }) => scripts.map((script) => ({ n
 const alone = BUGS.map((bug) => [bug]);
 aroundAll((tests) => withWarmWorkers(alone, tests));
 
-describe("a bug in one line is found", { timeout: 240_000 }, () => {
-  test.each(SCRIPTS)("$name, by its script", async ({ name, oracles, text }) => {
+describe("mutant detection", { timeout: 240_000 }, () => {
+  test.each(SCRIPTS)("detects $name with its script", async ({ name, oracles, text }) => {
     expect(codeOf(await findingOf({}, { of: { script: text }, hashed: false }))).toBeNull();
     expect(oracles).toContain(codeOf(await findingOf({ mutant: name }, { of: { script: text } })));
   });
 
-  test.each(Object.entries(BY_SEEDS))("%s, by seeds", async (name, [broken, seeds]) => {
+  test.each(Object.entries(BY_SEEDS))("detects %s with a seed search", async (name, [broken, seeds]) => {
     const { code, out, err } = await sim("--seeds", seeds, "--mutant", name, "--no-shrink", "--jobs", "1");
     expect(code, err).toBe(1);
     expect(out).toMatch(broken);
     const [, command = ""] = /^to replay: npm run sim -- (.*)$/m.exec(out) ?? [];
     expect(command).toMatch(new RegExp(`^--seed \\d+ --mutant ${name}$`));
-    // The same seed without the bug is green, and says which run it was.
+    // Without the mutant, the same seed passes and prints the run's digest.
     const seed = command.split(" ")[1] ?? "";
     const healthy = await sim("--seed", seed);
     expect(healthy.code, healthy.out).toBe(0);
@@ -61,7 +63,9 @@ test("hunt --keep-going runs every seed after a failure and exits with status 1"
   expect(err).toMatch(/^seed \d: false_success: /m);
 });
 
-test("a failure is explained, kept small, and its shards are merged", { timeout: 120_000 }, async () => {
+test("explains a failure with `why`, and merges the results of sharded runs", {
+  timeout: 120_000,
+}, async () => {
   const why = await sim("why", "--seed", "4", "--mutant", "reported_early");
   expect(why.code).toBe(1);
   expect(why.out).toMatch(/n\d sends GetBlocks? to /);
@@ -85,7 +89,7 @@ test("a failure is explained, kept small, and its shards are merged", { timeout:
   }
 });
 
-test("a script says when it does not apply any more", async () => {
+test("reports when a saved script no longer fails or contains an unknown verb", async () => {
   const folder = await mkdtemp(join(tmpdir(), "ciruela-script-"));
   const file = join(folder, "old.sim");
   try {
@@ -103,7 +107,7 @@ test("a script says when it does not apply any more", async () => {
   }
 });
 
-test("a failing run is repeated by the command that it prints, and by the smaller script", async () => {
+test("prints a reduced script and the command that reproduces a failing run", async () => {
   const { code, out } = await sim("--seed", "4", "--mutant", "reported_early");
   expect(code).toBe(1);
   expect(out).toMatch(/^seed 4: false_success: the upload of c[\dx]+ was confirmed for n\d/);
@@ -112,7 +116,7 @@ test("a failing run is repeated by the command that it prints, and by the smalle
   expect(out).toMatch(/\ndigest [0-9a-f]{32}\n$/);
 });
 
-test("what cannot be run is said on standard error, and exits 64", async () => {
+test("exits with status 64 when the mutant or the script does not exist", async () => {
   const unknown = await sim("--seed", "1", "--mutant", "no_such");
   expect(unknown.code).toBe(64);
   expect(unknown.err).toContain("winner_reversed");
@@ -120,7 +124,7 @@ test("what cannot be run is said on standard error, and exits 64", async () => {
   expect([missing.code, missing.out]).toEqual([64, ""]);
 });
 
-test("help goes to standard output", async () => {
+test("prints help to standard output", async () => {
   const { code, out } = await sim("--help");
   expect(code).toBe(0);
   expect(out).toContain("Debug a failure:");
@@ -128,7 +132,7 @@ test("help goes to standard output", async () => {
   expect((await sim("why", "--help")).out).toMatch(/^Usage: npm run sim -- why /);
 });
 
-test("in the demonstration a planted bug is found, made small and explained, and the next command is named", async () => {
+test("the demo finds, reduces and explains a mutant's failure, then suggests the next command", async () => {
   const { code, out, err } = await sim("demo", "--jobs", "1");
   expect(err).toBe("");
   expect(code).toBe(0);
@@ -148,7 +152,7 @@ test("in the demonstration a planted bug is found, made small and explained, and
   expect(out).not.toMatch(/#\d+ was confirmed/);
 });
 
-test("a counterexample of a planted bug is replayed from a file and from standard input", {
+test("replays a mutant's counterexample from a file and from standard input", {
   timeout: 120_000,
 }, async () => {
   const planted = ["--mutant", "reported_early"];

@@ -1,4 +1,7 @@
-/** The table of promises in the simulator's page: each guarantee has an oracle and a planted bug on either side. */
+/**
+ * Checks the guarantee table in the simulator's documentation: each guarantee needs an oracle and a mutant for doing
+ * too much, and another pair for doing too little.
+ */
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { mutantNames } from "../../sim/cli/mutant.ts";
@@ -19,13 +22,13 @@ const rows = table
       .slice(1, -1),
   );
 
-test("each promise of the guarantees has its row", () => {
+test("the table has a row for every guarantee in guarantees.md", () => {
   const promised = Array.from(read("guarantees.md").matchAll(/^\| \*\*(.+?)\*\* \|/gm), ([, name]) => name);
   expect(promised.length).toBeGreaterThanOrEqual(7);
   expect(rows.map(([name]) => name).slice(0, promised.length)).toEqual(promised);
 });
 
-test("each row names two oracles and two bugs that exist, and no bug stands twice", () => {
+test("every row names two existing oracles and two existing mutants, and no mutant appears twice", () => {
   const names = mutantNames();
   for (const [promise, most, first, least, second] of rows) {
     for (const oracle of [most, least]) expect(Object.keys(PROMISES), promise).toContain(oracle);

@@ -1,4 +1,4 @@
-/** Bugs that are switched on and off in one program. */
+/** Tests compiling many mutants into one bundle, in which they are switched on and off at run time. */
 import { expect, onTestFinished, test } from "vitest";
 import { switchesOf } from "../../sim/cli/bugs/switches.ts";
 import { allMutants, type Change } from "../../sim/cli/mutant.ts";
@@ -9,7 +9,7 @@ const plus: Change = { file, before: "a + b", after: "a - b" };
 const twice: Change = { file, before: "sum * FACTOR", after: "2 * sum * FACTOR" };
 const factor: Change = { file, before: "FACTOR = 10", after: "FACTOR = 100" };
 
-test("one program has each combination of the bugs of a function, also behind a table; a constant gets its own program", async () => {
+test("switches any combination of a function's mutants in one bundle, but needs a separate bundle for a mutated constant", async () => {
   const switches = switchesOf([[plus, twice, factor]]);
   expect(switches.settingOf([plus, twice]).fixed).toEqual([]);
   expect(switches.settingOf([plus, factor]).fixed).toEqual([factor]);
@@ -23,11 +23,11 @@ test("one program has each combination of the bugs of a function, also behind a 
   expect(results).toEqual([700, 300, 1_400, 600, 700]);
 });
 
-test("bugs of different groups in one function are planted in the text", () => {
+test("applies mutants to the source text when they are in one function but in different groups", () => {
   expect(switchesOf([[plus], [twice]]).settingOf([plus, twice]).fixed).toEqual([plus, twice]);
 });
 
-test("nearly all bugs of this folder can be switched", () => {
+test("more than 90 % of the mutants can be switched at run time", () => {
   const bugs = allMutants();
   const switches = switchesOf(bugs.map((bug) => [bug]));
   expect(bugs.filter((bug) => switches.settingOf([bug]).fixed.length > 0).length).toBeLessThan(

@@ -1,12 +1,12 @@
-/** Many bugs in one pass over the seeds. */
+/** Tests searching for many mutants in a single pass over the seeds. */
 import { expect, test } from "vitest";
 import { findTogether, groupsOf, type Search } from "../../sim/cli/bugs/together.ts";
 
-test("of bugs that are planted together, each gets the first seed that it makes fail alone", async () => {
+test("attributes to each mutant the first seed that it fails on its own when mutants are combined", async () => {
   const failing: Readonly<Record<number, readonly (readonly string[])[]>> = {
     3: [["d"], ["b"]],
-    4: [["a", "c"]], // only both
-    5: [[]], // without any
+    4: [["a", "c"]], // Fails only with both mutants.
+    5: [[]], // Fails even without a mutant.
     7: [["c"], ["b"]],
   };
   const search: Search<string> = (names, from, to) => {
@@ -24,7 +24,7 @@ test("of bugs that are planted together, each gets the first seed that it makes 
   expect(last).toEqual({ left: ["a", "e"], last: 9 });
 });
 
-test("bugs in the same lines are not planted together", () => {
+test("puts mutants that change overlapping text into separate groups", () => {
   const bug = (before: string) => ({ file: "a.ts", before, after: "" });
   const [a, b, c] = [bug("one"), bug("one two"), bug("three")];
   expect(groupsOf([a, b, c], () => "one two three")).toEqual([[a, c], [b]]);

@@ -1,4 +1,4 @@
-/** A program for `switches.test.ts`, which changes its lines. */
+/** Fixture that `switches.test.ts` mutates. */
 export { setSwitches } from "../../sim/cli/bugs/switched.ts";
 
 const FACTOR = 10;

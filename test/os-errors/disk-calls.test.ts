@@ -1,4 +1,6 @@
-/** Every error number in every call of the file-system port, through which servers and clients read and write images. */
+/**
+ * Injects every errno into every call of the file-system port, which servers and clients use to read and write images.
+ */
 import { ERRNOS, withFault } from "./inject.ts";
 import * as fs from "node:fs";
 import { constants, tmpdir } from "node:os";
@@ -71,7 +73,7 @@ const CALLS: readonly (() => FsCall)[] = [
   () => ({ call: "read_names", dir, names: [file], offsets: [0], lengths: [4], hashes: NO_BYTES }),
 ];
 
-/** Fails the system call at a position. Returns null if the call of the port has fewer. */
+/** Runs `call` and fails its system call number `position`. Returns null if it makes fewer system calls. */
 function attempt(call: FsCall, position: number, errno: number): { syscall: string; thrown: unknown } | null {
   const seen: string[] = [];
   let thrown: unknown = null;
@@ -87,7 +89,7 @@ function attempt(call: FsCall, position: number, errno: number): { syscall: stri
   return syscall === undefined ? null : { syscall, thrown };
 }
 
-/** Errors after which the port takes another way, or that lose nothing. */
+/** Returns true for errors that the port may ignore, because it has a fallback or no data is lost. */
 function isHarmless({ call }: FsCall, syscall: string, errno: number): boolean {
   if (call === "link") return errno === ENOENT;
   if (call === "check_written") return errno === ENOSYS;
@@ -96,7 +98,7 @@ function isHarmless({ call }: FsCall, syscall: string, errno: number): boolean {
 }
 
 test.each(CALLS.map((make) => ({ name: make().call, make })))(
-  "$name fails with the name of each error",
+  "$name reports every injected errno by its name",
   ({ make }) => {
     expect(attempt(make(), 0, EDQUOT)).not.toBeNull();
     for (let position = 0; attempt(make(), position, EDQUOT) !== null; position++)
@@ -110,14 +112,14 @@ test.each(CALLS.map((make) => ({ name: make().call, make })))(
   },
 );
 
-test("sync_file_system fails with the name of each error", () => {
+test("sync_file_system reports every injected errno by its name", () => {
   for (const errno of ERRNOS)
     expect(attempt({ call: "sync_file_system", dir }, 0, errno)?.thrown).toMatchObject({
       detail: errnoName(errno),
     });
 });
 
-test("a quota counts as a full disk", async () => {
+test("treats EDQUOT as a full disk", async () => {
   const write: FsCall = { call: "write", handle, offset: 0, bytes: Buffer.from("c") };
   expect(attempt(write, 0, EDQUOT)?.thrown).toMatchObject({ code: "no_space", detail: "EDQUOT" });
   const refusal = withFault(
@@ -127,7 +129,7 @@ test("a quota counts as a full disk", async () => {
   expect(await refusal).toEqual({ code: "no_space", detail: "EDQUOT" });
 });
 
-test("names errors that libuv does not know, and takes no bug for one", () => {
+test("names errnos that libuv does not know, and does not mistake a TypeError for an OS error", () => {
   const unknown = (errno: number, code: string): Error =>
     Object.assign(new Error(code), { errno, code, syscall: "read" });
   const names = [122, 116, 117, 74, 524].map((errno) => errnoOf(unknown(-errno, "UNKNOWN")));

@@ -1,6 +1,6 @@
 /**
- * Makes disk calls fail at the boundary to `node:fs` and koffi, with errors shaped as Node makes them. It replaces functions of the
- * whole process, so it must be imported before any adapter.
+ * Injects disk errors at the boundary to `node:fs` and koffi, in the same shape as Node's own errors. This module
+ * patches those functions for the whole process, so it must be imported before any adapter.
  */
 import fs from "node:fs";
 import { syncBuiltinESMExports } from "node:module";
@@ -8,10 +8,13 @@ import { constants } from "node:os";
 import { getSystemErrorMap } from "node:util";
 import koffi from "koffi";
 
-/** Returns the error number with which a call fails, or null. `target` is its first argument: a path or a descriptor. */
+/**
+ * Returns the errno that a call should fail with, or null. `target` is the call's first argument: a path or a
+ * descriptor.
+ */
 export type Fault = (syscall: string, target: unknown) => number | null;
 
-/** Every error number of Linux, one that NFS leaks from the kernel, and one that does not exist. */
+/** Every Linux errno, plus one that NFS leaks from the kernel (524) and one that does not exist (1000). */
 export const ERRNOS: readonly number[] = [...Array.from({ length: 133 }, (_, at) => at + 1), 524, 1_000];
 export const EUCLEAN = 117;
 
@@ -67,7 +70,7 @@ export function withFault<T>(next: Fault, run: () => T): T {
   }
 }
 
-/** Calls that `run` makes, such as those inside `readFileSync`, do not fail. */
+/** Runs `run` with injection disabled, so that nested calls such as those inside `readFileSync` do not fail. */
 function undisturbed<T>(run: () => T): T {
   const before = fault;
   fault = null;
@@ -89,7 +92,7 @@ export function nodeError(errno: number, syscall: string, target?: unknown): Err
   return Object.assign(new Error(`${code}: ${text}, ${syscall}`), { errno: -errno, code, syscall, ...path });
 }
 
-/** Whether Node opens, reads or writes, and closes the file in native code. */
+/** Returns true if Node would open, access and close the file entirely in native code. */
 function takesFastPath(name: string, [path, second]: readonly unknown[]): boolean {
   if (typeof path === "number") return false;
   return name === "readFile"
@@ -104,10 +107,11 @@ function replace(owner: object, name: string, wrap: (real: Call) => Call): void 
 
 for (const name of NODE_CALLS) {
   replace(fs, `${name}Sync`, (real) => (...args) => {
-    if (takesFastPath(name, args) && errnoFor("close", args[0]) !== null) process.abort(); // as Node does
+    // Node aborts in this case too.
+    if (takesFastPath(name, args) && errnoFor("close", args[0]) !== null) process.abort();
     const errno = errnoFor(name, args[0]);
     if (errno === null) return undisturbed(() => real(...args));
-    if (name === "close") real(...args); // Linux releases the descriptor in any case
+    if (name === "close") real(...args); // Linux releases the descriptor even if close fails
     if (name === "rm" && errno === constants.errno.ENOENT) return undefined; // all callers pass `force`
     throw nodeError(errno, name, args[0]);
   });

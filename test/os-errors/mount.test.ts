@@ -1,4 +1,7 @@
-/** Errors of the local disk below a mount: each fails at most one request, and loses no change that was acknowledged. */
+/**
+ * Injects errors into the local disk under a mount. Each error may fail at most one request, and must not lose an
+ * acknowledged change.
+ */
 import { ERRNOS, EUCLEAN, type Fault, setFault, withFault } from "./inject.ts";
 import * as fs from "node:fs";
 import { constants, tmpdir } from "node:os";
@@ -35,14 +38,14 @@ function addFile(tree: Tree, name: string): void {
   tree.changes?.write(file?.ino ?? 0, 0, Buffer.from(name));
 }
 
-/** Fails one call, counted from 0. */
+/** Returns a fault that fails only the call at `position`, counted from 0. */
 function faultAt(position: number, errno: number): Fault & { hasStruck(): boolean } {
   let seen = 0;
   return Object.assign(() => (seen++ === position ? errno : null), { hasStruck: () => seen > position });
 }
 
 test.each(["open", "write", "read", "fstat", "ftruncate", "fsync", "fdatasync", "statfs"])(
-  "each error of %s reaches the program, and none is a bug",
+  "passes every errno from %s to the application, or maps it to EIO, without crashing",
   (failing) => {
     const folder = newFolder();
     const tree = openTree(join(folder, "changes"));
@@ -97,7 +100,7 @@ test.each(["open", "write", "read", "fstat", "ftruncate", "fsync", "fdatasync", 
   },
 );
 
-test("an error in any call while a mount opens its changes loses none of them", () => {
+test("loses no changes when any system call fails while a mount opens them", () => {
   for (let position = 0; ; position++) {
     const changes = newFolder();
     const first = openTree(changes);
@@ -117,7 +120,7 @@ test("an error in any call while a mount opens its changes loses none of them", 
 });
 
 test.each([EUCLEAN, EDQUOT])(
-  "the journal still matches the tree after error %d in any call of a rewrite",
+  "the journal still matches the tree after errno %d in any system call of a journal rewrite",
   (errno) => {
     for (let position = 0; ; position++) {
       const changes = newFolder();
@@ -140,13 +143,13 @@ test.each([EUCLEAN, EDQUOT])(
   },
 );
 
-test("a lock that the file system refuses does not count as held by another process", () => {
+test("does not mistake ENOLCK for a lock held by another process", () => {
   const lock = openLock(newFolder());
   const refused: Fault = (syscall) => (syscall === "flock" ? ENOLCK : null);
   expect(() => withFault(refused, () => lock.lock())).toThrow(expect.objectContaining({ errno: "ENOLCK" }));
 });
 
-test("the block cache keeps working after an error in any of its calls", async () => {
+test("the block cache does not throw when any of its system calls fails", async () => {
   for (let position = 0; ; position++) {
     const fault = faultAt(position, EUCLEAN);
     const parent = newFolder();

@@ -1,6 +1,6 @@
 /**
- * Injects errors into a real program that loads this file with `--require`. `TEST_FAULTS` names a JSON file with a `FaultPlan`; calls
- * fail only while that file exists.
+ * Injects errors into a real process that loads this file with `--require`. `TEST_FAULTS` names a JSON file that holds
+ * a `FaultPlan`. Calls fail only while that file exists.
  */
 import { existsSync, readFileSync, readlinkSync } from "node:fs";
 import { setFault } from "./inject.ts";
@@ -25,6 +25,6 @@ setFault((syscall, target) => {
     const { below, syscalls, errno } = JSON.parse(readFileSync(file, "utf8")) as FaultPlan;
     return syscalls.includes(syscall) && pathOf(target).startsWith(below) ? errno : null;
   } catch {
-    return null; // the plan is being replaced, or the descriptor is not that of a file
+    return null; // the plan is being replaced, or the descriptor is not a file
   }
 });

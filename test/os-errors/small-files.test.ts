@@ -1,4 +1,4 @@
-/** Errors of the disk in the log, and in the reader for applications. */
+/** Injects disk errors into the log and into the reader library for applications. */
 import { nodeError, withFault } from "./inject.ts";
 import * as fs from "node:fs";
 import { constants, tmpdir } from "node:os";
@@ -11,7 +11,7 @@ const { EDQUOT, ESTALE } = constants.errno;
 const top = fs.mkdtempSync(join(tmpdir(), "ciruela-errnos-"));
 afterAll(() => fs.rmSync(top, { recursive: true }));
 
-test("the log continues when its disk has space again", () => {
+test("the log resumes when its disk has free space again", () => {
   const fd = fs.openSync(join(top, "log"), "w");
   const sink = createLineSink(fd);
   withFault(
@@ -23,7 +23,7 @@ test("the log continues when its disk has space again", () => {
   expect(fs.readFileSync(join(top, "log"), "utf8")).toBe("kept\n");
 });
 
-test("the reader recognizes ESTALE from a version that was replaced", () => {
+test("the reader reports ESTALE from a replaced version as VersionGoneError", () => {
   const path = fs.mkdtempSync(join(top, "version-"));
   const read = (): never => {
     fs.rmdirSync(path);

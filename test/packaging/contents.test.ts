@@ -1,4 +1,4 @@
-/** What a scanner learns of the programs, and where reports go. */
+/** Checks the software bill of materials (SBOM), and that no contact address is a placeholder. */
 import { spawnSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
@@ -8,7 +8,7 @@ import { build } from "../adapters/built.ts";
 type Bill = { readonly components: readonly { readonly name: string; readonly purl: string }[] };
 const json = (file: string): unknown => JSON.parse(readFileSync(file, "utf8"));
 
-test("the bill of materials has each package whose code is in a program, in the version of the lock file", async () => {
+test("the SBOM lists every bundled package at the version in the lock file", async () => {
   await build();
   const bill = readFileSync("dist/sbom.cdx.json", "utf8");
   const { packages } = json("package-lock.json") as { packages: Record<string, { version: string }> };
@@ -33,7 +33,7 @@ test("the bill of materials has each package whose code is in a program, in the 
   });
 }, 120_000);
 
-test("no page or manifest sends reports to a placeholder address", () => {
+test("no documentation page or manifest contains a placeholder email address", () => {
   const places = ["package.json", "README.md", "SECURITY.md", "docs", "packaging", "adapters"];
   const found = spawnSync("grep", ["-rlF", "@example.invalid", ...places], { encoding: "utf8" });
   expect([found.status, found.stdout]).toEqual([1, ""]);

@@ -1,4 +1,4 @@
-/** What the files in `packaging/prometheus/` ask Prometheus. */
+/** Extracts the PromQL expressions from the alert rules and the Grafana dashboard in `packaging/prometheus/`. */
 import { readFileSync } from "node:fs";
 import { parse } from "yaml";
 
@@ -11,7 +11,7 @@ export function alertRules(): readonly (Rule & { readonly alert: string })[] {
   return allRules().flatMap(({ alert, expr }) => (alert === undefined ? [] : [{ alert, expr }]));
 }
 
-/** Also those that record a value for the alerts. */
+/** Returns all Prometheus rules: both alerting rules and recording rules. */
 export function allRules(): readonly Rule[] {
   const { groups } = parse(readFileSync(ALERTS, "utf8")) as {
     readonly groups: readonly { readonly rules: readonly Rule[] }[];
@@ -19,7 +19,7 @@ export function allRules(): readonly Rule[] {
   return groups.flatMap(({ rules }) => rules);
 }
 
-/** Also those that fill the lists at its top. */
+/** Returns the queries of the dashboard's panels and template variables. */
 export function dashboardExpressions(): readonly string[] {
   const { panels, templating } = JSON.parse(readFileSync(DASHBOARD, "utf8")) as {
     readonly panels: readonly { readonly targets: readonly { readonly expr: string }[] }[];

@@ -1,4 +1,7 @@
-/** The recipes for proxies, as far as they can be checked without them. `test/system/browsers.system.ts` runs the one for nginx. */
+/**
+ * Static checks of the example reverse proxy configurations. `test/system/browsers.system.ts` runs the nginx example
+ * for real.
+ */
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { parseAllDocuments } from "yaml";
@@ -7,14 +10,14 @@ import { manifests } from "./kubernetes.ts";
 
 const INGRESS = "packaging/kubernetes/ingress.yaml";
 
-/** Of the line for `server.yaml` that a comment of the file has. */
+/** Parses the `page-names` setting for `server.yaml` that a comment in the file suggests. */
 function pageNamesIn(file: string): readonly string[] {
   const [line = ""] = /page-names: .*/.exec(readFileSync(file, "utf8")) ?? [];
   const read = parseServerFile("server.yaml", Buffer.from(line));
   return read.ok ? read.security.pageNames : [];
 }
 
-test("the ingress leads to the port of the servers, under a name that they answer", () => {
+test("the ingress routes to the servers' TCP port under a host name that they accept", () => {
   const documents = parseAllDocuments(readFileSync(INGRESS, "utf8"));
   const [service, ingress] = Array.from(documents, (each): unknown => each.toJS());
   const { set, service: headless } = manifests();
@@ -34,11 +37,11 @@ test("the ingress leads to the port of the servers, under a name that they answe
   });
 });
 
-test("the recipe for nginx has a valid line for server.yaml", () => {
+test("the nginx example suggests a valid page-names setting for server.yaml", () => {
   expect(pageNamesIn("packaging/nginx/ciruela.conf")).toEqual(["www.example.org"]);
 });
 
-test("the commented lines for a closed cluster make Traefik use TLS with the transport of the same file", () => {
+test("uncommenting the closed-mode lines makes Traefik use TLS with the transport defined in the same file", () => {
   const text = readFileSync(INGRESS, "utf8").replace(
     /# (?=traefik\.|---|apiVersion:|kind:|metadata:|spec:)/g,
     "",

@@ -9,7 +9,9 @@ import { parse } from "yaml";
 
 const read = (file: string): string => readFileSync(file, "utf8");
 
-/** `curl` writes the URL as the content, and `npm` prints the file that it is given. */
+/**
+ * Shell stubs: `curl` writes the URL into the output file, and `npm` prints the content of the file to be installed.
+ */
 const STAND_INS = `
 curl() { while [ "$1" != --output ]; do shift; done; printf %s "$3" > "$2"; }
 npm() { for last; do :; done; echo "installed $(cat "$last")"; }
@@ -61,7 +63,7 @@ test("pins each runtime dependency to the tested version, because a global insta
     expect(version).toBe(packages[`node_modules/${name}`]?.version);
 });
 
-test("the Debian package depends on procps, whose kill the unit runs", () => {
+test("the Debian package depends on procps, because the systemd unit runs /bin/kill", () => {
   expect(read("packaging/ciruela-server.service")).toContain("ExecReload=/bin/kill ");
   expect(read("packaging/deb/build.ts")).toMatch(/^Depends: .*"procps"/m);
 });

@@ -1,4 +1,4 @@
-/** `packaging/kubernetes/ciruela.yaml`, as far as tests look into it. */
+/** Loads `packaging/kubernetes/ciruela.yaml`. The types cover only the fields that the tests use. */
 import { readFileSync } from "node:fs";
 import { parseAllDocuments } from "yaml";
 
@@ -65,7 +65,7 @@ export function manifests(): {
   return { configMap: find("ConfigMap") as ConfigMap, service: find("Service") as Service, set: daemonSet() };
 }
 
-/** Files that the configuration folder has from the config map. */
+/** Returns the files that the ConfigMap projects into the configuration directory. */
 export function itemsOf({ spec }: DaemonSet): readonly Item[] {
   const sources = spec.template.spec.volumes.flatMap(({ projected }) => projected?.sources ?? []);
   return sources.flatMap(({ configMap }) => configMap?.items ?? []);

@@ -1,4 +1,4 @@
-/** The files for Kubernetes, pipelines and containers, as far as they can be checked without these services. */
+/** Static checks of the Kubernetes manifests, CI pipeline examples and container files. */
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { parse, parseAllDocuments } from "yaml";
@@ -18,7 +18,7 @@ const describeClient = await loadClient();
 const { node } = createRig();
 const CONTAINERFILE = readFileSync("packaging/container/Containerfile", "utf8");
 
-test("the manifests parse, and name each other and the paths of the server", () => {
+test("the Kubernetes manifests parse, and their names, ports and probe paths are consistent with the server", () => {
   const { configMap, service, set } = manifests();
   const { spec } = set.spec.template;
   const [server] = spec.containers;
@@ -51,7 +51,7 @@ test("the namespace admits pods with hostPath volumes", () => {
   });
 });
 
-test("the probe for closed servers is the health check of the image, with another path", () => {
+test("the closed-mode liveness probe is the container's health check with /livez as its path", () => {
   const [, line = ""] =
     /^ *# (exec: .*)$/m.exec(readFileSync("packaging/kubernetes/ciruela.yaml", "utf8")) ?? [];
   const { command } = (parse(line) as { exec: { command: readonly string[] } }).exec;
@@ -59,7 +59,7 @@ test("the probe for closed servers is the health check of the image, with anothe
   expect(command).toEqual(JSON.parse(check.replace("/readyz", "/livez")));
 });
 
-test("the settings of the server are valid, also with the mode that a comment has", () => {
+test("the ConfigMap's server.yaml is valid, with and without the commented-out closed mode", () => {
   const text = manifests().configMap.data["server.yaml"] ?? "";
   for (const [settings, mode] of [
     [text, null],
@@ -71,7 +71,7 @@ test("the settings of the server are valid, also with the mode that a comment ha
     });
 });
 
-test("the directories of the ready configurations are valid, and the service may write there", () => {
+test("the packaged directory configurations are valid and point to a location that the service can write", () => {
   const { configMap, set } = manifests();
   const files = [configMap.data["site.yaml"] ?? "", readFileSync("packaging/etc/configs/site.yaml", "utf8")];
   for (const text of files) {
@@ -85,7 +85,7 @@ test("the directories of the ready configurations are valid, and the service may
   );
 });
 
-test("user, program and port of the image are those of the manifests", () => {
+test("the container image's user, ports and health check match the manifests and the server", () => {
   const { set } = manifests();
   const [server] = set.spec.template.spec.containers;
   const { runAsUser, runAsGroup } = server.securityContext;
@@ -99,7 +99,7 @@ test("user, program and port of the image are those of the manifests", () => {
 
 type Job = { readonly steps?: readonly { readonly run?: string }[]; readonly script?: readonly string[] };
 
-test("pipelines and manifests use options that exist", () => {
+test("the pipelines and manifests use only command-line options that exist", () => {
   const client = tableOf((write) => describeClient("1.2.3", write));
   const server = tableOf((write) => describeServer("1.2.3", write));
   const known = { client, server, scripts: {}, sourcesOf: () => null, exists: () => false };
@@ -116,7 +116,7 @@ test("pipelines and manifests use options that exist", () => {
     expect(wrongCommands([pageOf("a.md", `\`\`\`sh\n${line}\n\`\`\`\n`)], known)).toEqual([]);
 });
 
-test("both pipelines name the cluster to the client, and none by default", () => {
+test("both pipeline examples pass CIRUELA_CLUSTER to the client, empty by default", () => {
   const read = (name: string): unknown => parse(readFileSync(`packaging/pipelines/${name}.yml`, "utf8"));
   const upload = {
     run: expect.stringMatching(/^ciruela sync /),
@@ -126,14 +126,14 @@ test("both pipelines name the cluster to the client, and none by default", () =>
   expect(read("gitlab-ci")).toMatchObject({ deploy: { variables: { CIRUELA_CLUSTER: "" } } });
 });
 
-test("unit and package close the database to other users, and leave the images open", () => {
+test("the systemd unit and the Debian package make the database private and the images world-readable", () => {
   expect(readFileSync("packaging/ciruela-server.service", "utf8")).toContain("\nStateDirectoryMode=0750\n");
   const script = readFileSync("packaging/deb/postinst", "utf8");
   expect(script).toMatch(/install -d .* -m 0750 \/var\/lib\/ciruela\n/);
   expect(script).toMatch(/for folder in \/srv\/ciruela \S+; do\n.* -m 0755 /);
 });
 
-test("every file in packaging/ that is YAML is sound", () => {
+test("the YAML files in packaging/ parse without errors", () => {
   for (const file of [
     "kubernetes/ciruela.yaml",
     "pipelines/github.yml",

@@ -1,4 +1,4 @@
-/** The files for Prometheus and Grafana against the metrics that a server has. */
+/** Checks the Prometheus rules and the Grafana dashboard against the metrics that the server exports. */
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { parse } from "yaml";
@@ -16,12 +16,12 @@ const METRICS: readonly Metric[] = [
   ...securityMetrics({ mode: "closed", keys: [CLUSTER], certificate: await certificateOf(CLUSTER) }, null),
   ...processMetrics("1"),
 ];
-/** Prometheus makes it for each server that it reads. */
+/** Metrics that Prometheus itself generates for each scrape target. */
 const OWN = ["up"];
-/** Words of the query language, and labels behind `by` or `on`, are no metrics. */
+/** Matches metric names in a PromQL expression, but not keywords or label names. */
 const METRIC_NAME = /\b(?:\w+:)?(?:ciruela|process|nodejs|go)_[\w:]+|\bup\b/g;
 
-test("metrics keep the rules of names", () => {
+test("metric names follow the Prometheus naming conventions", () => {
   for (const { name, type, help, samples } of METRICS) {
     expect(name).toMatch(/^[a-z]+(_[a-z]+)+$/);
     expect(name.endsWith("_total"), name).toBe(type === "counter");
@@ -34,7 +34,7 @@ test("metrics keep the rules of names", () => {
   expect(new Set(METRICS.map(({ name }) => name)).size).toBe(METRICS.length);
 });
 
-test("alerts and panels name only metrics and labels that exist", () => {
+test("alerts and dashboard panels use only metrics and labels that exist", () => {
   const expressions = [...allRules().map(({ expr }) => expr), ...dashboardExpressions()];
   const names = new Set([
     ...METRICS.map(({ name }) => name),
@@ -52,7 +52,7 @@ test("alerts and panels name only metrics and labels that exist", () => {
   }
 });
 
-test("rules name only kinds of problems that exist, and each kind can fire an alert", () => {
+test("alert rules use only problem kinds that exist, and every kind can fire an alert", () => {
   const kinds = METRICS.flatMap(({ samples }) => samples.flatMap(({ labels }) => labels["kind"] ?? []));
   const kindsIn = (text: string, operator: string): readonly string[] =>
     [...text.matchAll(new RegExp(`kind${operator}"([^"]*)"`, "g"))].flatMap(([, list = ""]) =>
@@ -64,14 +64,15 @@ test("rules name only kinds of problems that exist, and each kind can fire an al
   expect(kindsIn(all, "(?:=~?|!~)").filter((kind) => !kinds.includes(kind))).toEqual([]);
   const { expr = "" } = alertRules().find(({ alert }) => alert === "CiruelaProblem") ?? {};
   const apart = kindsIn(expr, "!~");
-  expect(apart.filter((kind) => !kindsIn(expr, "=~?").includes(kind))).toEqual(["peer"]); // CiruelaPeerSilent has it
+  // The CiruelaPeerSilent alert covers this kind.
+  expect(apart.filter((kind) => !kindsIn(expr, "=~?").includes(kind))).toEqual(["peer"]);
 });
 
 function labelsOf({ samples }: Metric): readonly string[] {
   return samples.flatMap((sample) => Object.keys(sample.labels));
 }
 
-test("the manual has all alerts, and reads the metrics under the job that they name", () => {
+test("the manual documents every alert, and its scrape configuration uses the job name that the alerts expect", () => {
   const documented = tableBelow("docs/monitoring.md", "Alerts").flatMap(([alert]) => codeIn(alert));
   expect(documented).toEqual(alertRules().map(({ alert }) => alert));
   const [, yaml = ""] =

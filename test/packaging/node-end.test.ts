@@ -1,7 +1,8 @@
+/** Checks the warning that the package build prints when the bundled Node version has reached its end of life. */
 import { expect, test } from "vitest";
 import { warningOfNode } from "../../packaging/deb/node-end.ts";
 
-test("a package with a Node past its end is warned of, from the day after", () => {
+test("warns about a bundled Node version starting on the day after its end of life", () => {
   expect(warningOfNode("20.20.2", new Date("2026-04-30T23:00Z"))).toBeNull();
   expect(warningOfNode("20.20.2", new Date("2026-05-01T00:00Z"))).toMatch(
     /Node 20\.20\.2, .* since 2026-04-30/,

@@ -1,3 +1,4 @@
+/** Tests the dashboard's log of recent changes, in memory and in `changes.jsonl`. */
 import { appendFileSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -22,7 +23,7 @@ function stored(changeLog: ChangeLog, path: string, image: string): void {
   changeLog.trace("download_done", { path, image, timestamp: 5, ...SIZES });
 }
 
-test("a stored image has the key and the client of its upload, and no other one", () => {
+test("attributes a stored image to the key and client of its own upload only", () => {
   const changeLog = createChangeLog([], () => 70);
   const upload = {
     path: "/site/x",
@@ -36,7 +37,7 @@ test("a stored image has the key and the client of its upload, and no other one"
   changeLog.trace("upload_accepted", upload);
   changeLog.trace("upload_learnt", { path: "/site/y", image: "b", timestamp: 5, peer: "10.0.0.2:24783" });
   stored(changeLog, "/site/x", "a");
-  stored(changeLog, "/site/y", "c"); // found at a start, after another version was announced
+  stored(changeLog, "/site/y", "c"); // recovered at startup, after another version was announced
   changeLog.trace("image_removed", { path: "/site/x", image: "a", timestamp: 5 });
   changeLog.trace("download_aborted", { path: "/site/y", image: "b", reason: "no_source" });
   const place = { at: 70, path: "/site/x", image: "a" };
@@ -65,7 +66,7 @@ test("a stored image has the key and the client of its upload, and no other one"
   ]);
 });
 
-test("the last changes are kept, and a reader gets those that are new to it", () => {
+test("retains only the latest changes, and returns those after a given number", () => {
   const changeLog = createChangeLog([], () => 0, 3);
   const numbersAfter = (number: number) => changeLog.after(number).map((each) => each.number);
   expect(numbersAfter(0)).toEqual([]);
@@ -77,7 +78,7 @@ test("the last changes are kept, and a reader gets those that are new to it", ()
   }
 });
 
-test("a restart goes on with the changes of before, also when a crash has torn the last line", async () => {
+test("resumes after a restart, even when a crash has left a torn last line", async () => {
   const db = folder();
   const first = openChangeLog(db, () => 1);
   stored(first, "/site/x", "a");
@@ -98,7 +99,7 @@ test("a restart goes on with the changes of before, also when a crash has torn t
   ]);
 });
 
-test("the file does not grow beyond twice the changes that are kept", async () => {
+test("keeps the file at no more than twice the number of retained changes", async () => {
   const db = folder();
   const changeLog = openChangeLog(db, () => 1);
   for (let round = 0; round < 5; round++) {
@@ -111,7 +112,7 @@ test("the file does not grow beyond twice the changes that are kept", async () =
   expect(openChangeLog(db, () => 1).after(0).length).toBe(10_000);
 });
 
-test("a folder that takes no file costs nothing but the file", async () => {
+test("keeps changes in memory when the file cannot be written", async () => {
   const changeLog = openChangeLog("/nowhere/at/all", () => 1);
   stored(changeLog, "/site/x", "a");
   await changeLog.save();

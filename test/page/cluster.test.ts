@@ -1,3 +1,4 @@
+/** Tests the dashboard's model of the cluster: rollout status, grouping of problems, summaries and URLs. */
 import { expect, test } from "vitest";
 import { changesOf, serversOf } from "../../adapters/page/browser/answers.ts";
 import { createCluster } from "../../adapters/page/browser/cluster.ts";
@@ -37,12 +38,12 @@ function spread(state: "answers" | "silent") {
   return [image, holders.length, fetching.map(([, share]) => share), lacking.map(({ name }) => name)];
 }
 
-test("a server that fetches an image has a part of it, and none once it does not answer", () => {
+test("shows a server's download progress only while the server responds", () => {
   expect(spread("answers")).toEqual(["new", 0, [0.75], ["n1"]]);
   expect(spread("silent")).toEqual(["old", 1, [], ["n2"]]);
 });
 
-test("a version that servers have and do not show says what it waits for", () => {
+test("describes what a downloaded but held version is waiting for", () => {
   const cluster = createCluster();
   const held = { ...fetches.running[0], missing_blocks: 0, waits_for: ["n1"], canary: { step: 1, steps: 3 } };
   const other = {
@@ -57,7 +58,7 @@ test("a version that servers have and do not show says what it waits for", () =>
   expect(holdWords({ waitsFor: [], isChecked: true, step: null })).toBe("the check hook is running");
 });
 
-test("a server with an IPv4 and an IPv6 address is one, and so is one that answers at both", () => {
+test("lists a server with both an IPv4 and an IPv6 address once", () => {
   const cluster = createCluster();
   const at = (address: string, name: string, state: string, run: string | null) => {
     return { address, name, state, heard: 1, page: run === null ? null : overview({ run, hostname: name }) };
@@ -85,7 +86,10 @@ const gets = (day: number, timestamp: string | null = dayOf(day)) => ({
   running: [{ path: PATH, image_id: `v${day}`, timestamp }],
 });
 
-/** The first one is the server of the page; a text is the state of a server that has told nothing. */
+/**
+ * Builds a cluster model. `self` serves the dashboard, and a string in `others` is the state of a server without a
+ * response.
+ */
 function clusterOf(self: object, ...others: readonly (object | string)[]) {
   const cluster = createCluster();
   const servers = others.map((each, at) => {
@@ -105,15 +109,15 @@ test.each([
     [shows(3), shows(3), { ...shows(1), ...gets(2) }],
     "v3 on 2 of 3",
   ],
-  ["the server of the page is stuck", [{ ...shows(1), ...gets(2) }, shows(3)], "v3 on 1 of 2"],
+  ["the dashboard's own server is stuck", [{ ...shows(1), ...gets(2) }, shows(3)], "v3 on 1 of 2"],
   [
-    "a stuck server of an earlier release tells no time",
+    "a stuck server of an earlier release reports no timestamp",
     [shows(3), { ...shows(1), ...gets(2, null) }],
     "v3 on 1 of 2",
   ],
-  ["a new one has begun to travel", [shows(1), { ...shows(1), ...gets(2) }], "v2 on 0 of 2"],
+  ["a new version is being downloaded", [shows(1), { ...shows(1), ...gets(2) }], "v2 on 0 of 2"],
   [
-    "two travel",
+    "two versions are being downloaded",
     [
       { ...shows(1), ...gets(2) },
       { ...shows(1), ...gets(3) },
@@ -121,7 +125,7 @@ test.each([
     "v3 on 0 of 2",
   ],
   [
-    "a check has refused the one that travels",
+    "a check hook rejected the version being downloaded",
     [
       { ...shows(1), refused: { [PATH]: version(2) } },
       { ...shows(1), ...gets(2) },
@@ -129,7 +133,7 @@ test.each([
     "v1 on 2 of 2",
   ],
   [
-    "a refused image was signed again",
+    "a rejected image was signed again",
     [
       { ...shows(1), refused: { [PATH]: version(2) } },
       { ...shows(1), ...gets(2, dayOf(3)) },
@@ -137,18 +141,22 @@ test.each([
     "v2 on 0 of 2",
   ],
   [
-    "one check has refused what another server shows",
+    "one server's check hook rejected a version that another serves",
     [{ ...shows(1), refused: { [PATH]: version(2) } }, shows(2)],
     "v2 on 1 of 2",
   ],
-  ["servers were not asked for the path", [shows(1), {}, "unasked"], "v1 on 1, 2 not polled yet"],
-  ["a server of 0.6.12 does not tell", [shows(1), { run: undefined }], "v1 on 1 of 1, 1 unknown"],
-] as const)("the newest version is the last signed one: %s", (_, [self, ...others], expected) => {
+  ["some servers have not been polled for the path", [shows(1), {}, "unasked"], "v1 on 1, 2 not polled yet"],
+  [
+    "a 0.6.12 server does not report its version of the path",
+    [shows(1), { run: undefined }],
+    "v1 on 1 of 1, 1 unknown",
+  ],
+] as const)("treats the most recently signed version as the newest: %s", (_, [self, ...others], expected) => {
   const found = clusterOf(self, ...others).spreadOf(PATH);
   expect(`${found.image} ${spreadWords(found)}`).toBe(expected);
 });
 
-test("a version has its own signed time, and a refusal is named until a newer version comes", () => {
+test("shows each version's own signing time, and reports a hook rejection until a newer version arrives", () => {
   const refusing = { ...shows(1), refused: { [PATH]: version(2) } };
   const before = clusterOf(refusing, shows(1)).spreadOf(PATH);
   expect([before.signed, refusalWords(before)]).toEqual([
@@ -163,7 +171,7 @@ const has = (...abouts: readonly string[]) => ({ problems: abouts.map((about) =>
 const rowsOf = ({ servers }: ReturnType<typeof clusterOf>) =>
   troublesOf(servers).map((each) => `${each.servers.map(({ name }) => name).join()} ${each.about}`);
 
-test("a cause stands before what follows from it, and a server that hears no other is one row", () => {
+test("lists causes before their consequences, and shows an isolated server as one problem row", () => {
   const cluster = clusterOf(
     has("peer 10.0.0.2:1", "download /site/x", "space in /srv"),
     has("peer 10.0.0.1:1", "peer 10.0.0.3:1", "network"),
@@ -180,7 +188,7 @@ test("a cause stands before what follows from it, and a server that hears no oth
   expect(rowsOf(many)).toEqual(["n2,n3,n4,n5 unreachable", "n1 clock"]);
 });
 
-test("a server with another cluster key is one row, which names the key and no port", () => {
+test("shows a server with a different cluster key as one row about the key, not as unreachable", () => {
   const others = clusterOf(has("key of 10.0.0.3:1"), has("key of 10.0.0.3:1", "clock"), "silent");
   expect(rowsOf(others)).toEqual(["n3 key of 10.0.0.3:1", "n2 clock"]);
   expect(troublesOf(others.servers)[0]).toMatchObject({ tone: "bad", what: "so" });
@@ -195,7 +203,7 @@ test.each([
   ["space in", wordsOfDisk({ code: "no_space", detail: "ENOSPC" })],
   ["disk of", wordsOfDisk({ code: "read_only", detail: "" })],
   ["frozen disk", "no data has arrived for several minutes: the disk of /a is not responding: thaw it"],
-])("one disk is one row `%s`, with the downloads that say: %s", (kind, what) => {
+])("merges `%s` problems of one disk into one row, with the downloads that report: %s", (kind, what) => {
   const { problems: own } = has(`${kind} /a`, `${kind} /b`, `${kind} /c`, "download /c/other");
   const waiting = ["/a/x", "/b/y"].map((path) => ({ about: `download ${path}`, what }));
   expect(troublesOf(clusterOf({ problems: [...own, ...waiting] }).servers)).toMatchObject([
@@ -204,21 +212,21 @@ test.each([
   ]);
 });
 
-test("a server that refuses the token has answered", () => {
+test("distinguishes a rejected token from a server that does not respond", () => {
   expect(lostWords("n1", "noon", 401)).toMatch(
     /^Your token is no longer valid: n1 .* enter a valid token\.$/,
   );
   expect(lostWords("n1", "noon", 502)).toBe("n1 has not responded since noon (HTTP status 502).");
 });
 
-test("a problem of several servers lasts since the first one had it", () => {
+test("dates a problem shared by several servers from its earliest occurrence", () => {
   const since = (day: number) => ({ problems: [{ about: "clock", what: "so", since: dayOf(day) }] });
   expect(troublesOf(clusterOf(since(3), since(2), has("clock")).servers)).toMatchObject([
     { since: Date.parse(dayOf(2)) },
   ]);
 });
 
-test("a server whose packets still come is not to be started", () => {
+test("does not advise starting a server whose gossip packets still arrive", () => {
   const cluster = clusterOf({}, "silent");
   const adviceAt = (now: number, heard: number) => {
     cluster.take(serversOf({ now, self: overview({}), heard: { "10.0.0.2:1": heard } }));
@@ -229,7 +237,7 @@ test("a server whose packets still come is not to be started", () => {
   expect(adviceAt(99_000, 1_900)).toContain("start it");
 });
 
-test("all is well only by a present answer", () => {
+test("reports all servers as healthy only while the data is current", () => {
   const { servers } = clusterOf({});
   expect([summaryOf([], false), summaryOf([], true)]).toEqual([
     "waiting for the server",
@@ -248,19 +256,19 @@ test.each([
   ["https://proxy/ciruela", "https://proxy/ciruela/servers/", null],
   ["https://proxy/", "https://proxy/servers/", null],
   ["http://localhost:24783/", "http://localhost:24783/servers/", null],
-])("the page at %s asks %s, and links to %s", (place, asked, link) => {
+])("the dashboard at %s requests %s, and links to a peer as %s", (place, asked, link) => {
   expect([urlOf(new URL(place), "/servers/"), linkTo(new URL(place), "10.0.0.2:24783")]).toEqual([
     asked,
     link,
   ]);
 });
 
-test("times in problems are written like all others, and paths stay", () => {
+test("converts timestamps in problem messages to local time, but not those inside paths", () => {
   const text = withLocalTimes(`/backup/${dayOf(1)} (last seen ${dayOf(2)})`);
   expect(text).toBe(`/backup/${dayOf(1)} (last seen ${fullTimeOf(Date.parse(dayOf(2)))})`);
 });
 
-test("the changes of a period are counted by path, the last one first", () => {
+test("counts the changes of a period per path, most recent first", () => {
   const rows = [
     [9, "/a", "given_up"],
     [8, "/b", "removed"],
@@ -279,7 +287,7 @@ test("the changes of a period are counted by path, the last one first", () => {
   expect(recentOf(classifyChanges(changes), 10)).toEqual({ words: "no changes", paths: [] });
 });
 
-test("the server of the page counts once, also before it has asked its own address", () => {
+test("counts the dashboard's own server once, even before it has polled its own address", () => {
   const { servers } = clusterOf({ addresses: ["10.0.0.2:1"] }, "unasked", "unasked");
   expect(servers.map(({ name, address }) => `${name} ${address}`)).toEqual([
     "n1 10.0.0.2:1",

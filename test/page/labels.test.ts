@@ -1,4 +1,7 @@
-/** The labels that the dashboard derives from a server's responses: outcomes of changes, the encryption warning and inline code. */
+/**
+ * Tests the labels that the dashboard derives from a server's responses: outcomes of changes, the encryption warning
+ * and inline code.
+ */
 import { expect, test } from "vitest";
 import { changesOf, serversOf } from "../../adapters/page/browser/answers.ts";
 import { createCluster } from "../../adapters/page/browser/cluster.ts";
@@ -8,7 +11,7 @@ import { encryptionWarning } from "../../adapters/page/browser/summary.ts";
 
 const SOURCE = { address: "", directories: null, lastChange: 0 };
 
-/** Each step is `WHAT IMAGE [REASON]`, oldest first. */
+/** Builds change log entries from steps of the form `KIND IMAGE [REASON]`, oldest first. */
 function parseHistory(steps: readonly string[], path = "/site/current"): readonly object[] {
   return steps.map((step) => {
     const [what, image, reason] = step.split(" ");

@@ -1,3 +1,4 @@
+/** Tests the cache through which the dashboard fetches large status pages from peers. */
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { createLongPages, type LongPages } from "../../adapters/page/long-pages.ts";
 
@@ -27,7 +28,7 @@ afterEach(() => {
 
 const later = { later: true };
 
-test("a page of another server is asked for once, and is the same for all for a moment", () => {
+test("fetches a peer's page once, and serves it to all callers until it expires", () => {
   expect([pages.get("a:1", "/paths/"), pages.get("a:1", "/paths/")]).toEqual([later, later]);
   vi.advanceTimersByTime(100);
   expect([pages.get("a:1", "/paths/"), pages.get("a:1", "/paths/")]).toEqual([{ asked: 1 }, { asked: 1 }]);
@@ -37,18 +38,18 @@ test("a page of another server is asked for once, and is the same for all for a 
   expect(pages.get("a:1", "/paths/")).toEqual({ asked: 2 });
 });
 
-test("no address outside of the peer list is asked", () => {
+test("never contacts an address outside the peer list", () => {
   expect(pages.get("stranger:1", "/paths/")).toBeNull();
   expect(asked).toEqual([]);
 });
 
-test("a server that is down has no page", () => {
+test("returns null for a peer that is down", () => {
   pages.get("down:1", "/paths/");
   vi.advanceTimersByTime(100);
   expect(pages.get("down:1", "/paths/")).toBeNull();
 });
 
-test("few pages are held, and they go by themselves", () => {
+test("holds at most four pages, and expires them automatically", () => {
   for (let at = 0; at < 10; at++) expect(pages.get("a:1", `/changes/?after=${at}`)).toEqual(later);
   expect(asked.length).toBe(4);
   vi.advanceTimersByTime(31_000);

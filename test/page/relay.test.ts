@@ -1,3 +1,7 @@
+/**
+ * Tests how a server polls its peers on behalf of dashboard browsers: incremental updates, failure detection and rate
+ * limits.
+ */
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import type { Pages } from "../../adapters/port.ts";
 import { createRelay, type Question, type Relay } from "../../adapters/page/relay.ts";
@@ -18,9 +22,9 @@ type Asked = { readonly address: string; readonly path: string; readonly at: num
 
 let relay: Relay;
 let asked: Asked[];
-/** When packets came last, by address. */
+/** Time of the last gossip packet from each address. */
 let gossip: Map<string, number>;
-/** What servers answer; null: nothing comes. */
+/** Returns the response of a simulated server, or null if the request times out. */
 let answers: (address: string, path: string) => Answer;
 const pages: Pages = {
   get(address, path, done) {
@@ -64,12 +68,12 @@ function look(more: Partial<Question> = {}) {
   };
 }
 
-/** A browser that comes back as it is told, for some time. */
+/** Simulates a browser that polls for `ms` milliseconds, at the interval that the server requests. */
 function follow(ms: number, more: Partial<Question> = {}): void {
   for (const end = Date.now() + ms; Date.now() < end; ) vi.advanceTimersByTime(look(more).again_ms);
 }
 
-test("it asks listed servers alone, and only while a browser follows", () => {
+test("polls only listed peers, and only while a browser is watching", () => {
   relay.replace(list(3));
   vi.advanceTimersByTime(60_000);
   expect(asked).toEqual([]);
@@ -83,7 +87,7 @@ test("it asks listed servers alone, and only while a browser follows", () => {
   expect(asked.length).toBe(count);
 });
 
-test("a reader gets what has changed since its last answer, and all when the list has changed", () => {
+test("returns only the servers that changed since the last poll, and all of them when the peer list changes", () => {
   relay.replace(list(3));
   follow(5_000);
   const first = look();
@@ -98,7 +102,7 @@ test("a reader gets what has changed since its last answer, and all when the lis
   expect(look({ ...since, after: 99 }).servers.length).toBe(2);
 });
 
-test("a server that does not answer twice is silent, keeps its last page, and comes back", () => {
+test("marks a server as silent after two failed polls, keeps its last page, and recovers when it responds", () => {
   relay.replace(list(2));
   follow(5_000);
   const before = answers;
@@ -111,7 +115,7 @@ test("a server that does not answer twice is silent, keeps its last page, and co
   expect(look().servers[1]).toMatchObject({ state: "answers" });
 });
 
-test("a server of another version shows its status page; of that what changes all the time is left out", () => {
+test("falls back to the status page of a 0.6.12 server, and ignores its constantly changing fields", () => {
   let disk = 0;
   answers = (_, path) => oldPage(path, { process: { disk_read: disk++ } });
   relay.replace(list(1));
@@ -123,7 +127,7 @@ test("a server of another version shows its status page; of that what changes al
   expect(look({ epoch, after: number }).servers).toEqual([]);
 });
 
-test("a server that is busy once keeps what it has told", () => {
+test("keeps a server's last overview when a single poll fails", () => {
   answers = (_, path) =>
     path.startsWith("/overview/") ? { run: "x", paths: { "/site/a": null } } : { run: "x" };
   relay.replace(list(1));
@@ -138,7 +142,7 @@ test("a server that is busy once keeps what it has told", () => {
   expect(look({ epoch, after: number }).servers).toEqual([]);
 });
 
-test("it knows itself by its answer, and asks that address no more", () => {
+test("recognises its own address from the response, and stops polling it", () => {
   answers = () => ({ run: "own" });
   relay.replace(list(1));
   follow(20_000);
@@ -146,7 +150,7 @@ test("it knows itself by its answer, and asks that address no more", () => {
   expect(asked.length).toBe(1);
 });
 
-test("a thousand servers are asked once soon, then 8 times a second, those on the screen first and often", () => {
+test("polls 1,000 servers once quickly, then about 8 per second, favouring those on screen", () => {
   relay.replace(list(1_000));
   const sees = [900, 901, 902].map(addressOf);
   follow(60_000, { sees });
@@ -164,7 +168,7 @@ test("a thousand servers are asked once soon, then 8 times a second, those on th
   expect(asked.filter(({ address }) => address === addressOf(901)).length).toBeGreaterThan(10);
 });
 
-test("many browsers are told to come back later, and cost no more questions", () => {
+test("slows down polling for many browsers, and sends no more requests to peers", () => {
   relay.replace(list(10));
   follow(20_000);
   const alone = asked.length;
@@ -176,7 +180,7 @@ test("many browsers are told to come back later, and cost no more questions", ()
   expect(asked.length).toBeLessThanOrEqual(alone * 1.2);
 });
 
-test("paths of all browsers are asked for in one question, which fits into the head of a request", () => {
+test("combines the paths of all browsers into one request that fits the header size limit", () => {
   relay.replace(list(1));
   look({ viewer: "a", paths: ["/site/b", "/site/ü?&"] });
   follow(3_000, { viewer: "b", paths: ["/site/a"] });
@@ -186,7 +190,7 @@ test("paths of all browsers are asked for in one question, which fits into the h
   expect(asked.at(-1)?.path.length).toBeLessThan(4_100);
 });
 
-test("a server that has died while no browser followed was last heard when its last packet came", () => {
+test("uses the last gossip packet as the last-seen time of a server that died while nobody was watching", () => {
   relay.replace(list(2));
   follow(5_000);
   vi.advanceTimersByTime(3_600_000);
@@ -198,10 +202,10 @@ test("a server that has died while no browser followed was last heard when its l
   const { servers, heard } = look({ sees: [addressOf(0)] });
   expect(servers[0]).toMatchObject({ state: "silent", heard: died });
   expect(heard).toEqual({ [addressOf(0)]: died });
-  expect(servers[1]?.heard).toBeLessThan(died - 3_000_000); // its last answer
+  expect(servers[1]?.heard).toBeLessThan(died - 3_000_000); // the time of its last HTTP response
 });
 
-test("ten servers are asked for a newly shown path within half a second, and paths that change all the time cost little more", () => {
+test("polls ten servers for a newly displayed path within 500 ms, but rate-limits constantly changing paths", () => {
   relay.replace(list(10));
   follow(5_000);
   asked = [];

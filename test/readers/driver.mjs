@@ -1,7 +1,8 @@
-// Reads a directory as the lines of stdin say, as driver.py does.
-//   driver.mjs read PATH    open, then a name of a file, then close; each is answered by a line
-//   driver.mjs watch PATH   a line with the file `a` for each version; each waits for a line of stdin before it ends
-//   driver.mjs load PATH    a line with the number in the file `a` for each version, or "error"
+// Exposes the Node reader library to the tests through a line protocol on stdin and stdout. driver.py does the same for
+// Python.
+//   driver.mjs read PATH    reads "open", file names, then "close", and replies to each with one line
+//   driver.mjs watch PATH   prints the file `a` of each new version, then waits for a line on stdin
+//   driver.mjs load PATH    prints the number in the file `a` of each new version, or "error"
 import { readFileSync } from "node:fs";
 import { createInterface } from "node:readline";
 import { readVersion, watchVersions } from "../../readers/ciruela-reader.js";
@@ -33,7 +34,7 @@ else if (what === "load")
   });
 else
   for (;;) {
-    await next(); // "open"
+    await next(); // Wait for the "open" command.
     try {
       say(await readVersion(path, request));
     } catch (error) {

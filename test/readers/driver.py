@@ -1,4 +1,4 @@
-"""Reads a directory as the lines of stdin say: see driver.mjs."""
+"""Exposes the Python reader library to the tests through the line protocol described in driver.mjs."""
 
 import errno
 import os
@@ -9,14 +9,14 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(__file__), "../../readers"))
 import ciruela_reader
 
-what, path = sys.argv[1:]
+mode, path = sys.argv[1:]
 
 
-def say(text):
+def reply(text):
     print(text, flush=True)
 
 
-def following():
+def read_line():
     line = sys.stdin.readline()
     if line == "":
         sys.exit()
@@ -24,37 +24,37 @@ def following():
 
 
 def request(version):
-    say("opened")
-    while (line := following()) != "close":
+    reply("opened")
+    while (line := read_line()) != "close":
         with version.open(line) as file:
-            say(file.read())
+            reply(file.read())
 
 
 def load(version):
     with version.open("a") as file:
-        say(int(file.read()))
+        reply(int(file.read()))
 
 
-if what == "load":
-    value = ciruela_reader.latest(path, load, on_error=lambda _: say("error"))
+if mode == "load":
+    value = ciruela_reader.latest(path, load, on_error=lambda _: reply("error"))
     while True:
         try:
             value()
         except FileNotFoundError:
-            pass  # there is no version yet
+            pass  # No version has been uploaded yet.
         time.sleep(0.01)
-if what == "watch":
+if mode == "watch":
     for version in ciruela_reader.versions(path):
         with version.open("a") as file:
-            say(file.read())
-        following()
+            reply(file.read())
+        read_line()
 while True:
-    following()  # "open"
+    read_line()  # Wait for the "open" command.
     try:
         with ciruela_reader.open_version(path) as version:
             request(version)
-        say("closed")
+        reply("closed")
     except ciruela_reader.VersionGone:
-        say("gone")
+        reply("gone")
     except OSError as error:
-        say(errno.errorcode[error.errno])
+        reply(errno.errorcode[error.errno])

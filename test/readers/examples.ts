@@ -1,10 +1,10 @@
-/** The examples of `docs/applications.md`, for tests that run them. */
+/** Extracts the code examples from `docs/applications.md`, so that tests can run them. */
 import { readFileSync } from "node:fs";
 import { pageOf } from "../docs/markdown.ts";
 
 const PAGE = "docs/applications.md";
 
-/** The example in a language, for another directory. */
+/** Returns the example for `language`, with the example's directory replaced by `path`. */
 export function exampleIn(language: string, path: string): string {
   const found = pageOf(PAGE, readFileSync(PAGE, "utf8")).code.find((each) => each.language === language);
   if (found === undefined) throw new Error(`${PAGE} has no example in ${language}`);

@@ -1,5 +1,5 @@
-// An application that reads a directory a thousand times a second, as load.py does: a line `told N` for each version that it
-// hears of, and at SIGTERM what its requests have seen.
+// Load generator for the Node reader library; load.py is the Python equivalent. It reads a directory 1,000 times a
+// second, prints `told N` when it is notified of version N, and prints its statistics as JSON on SIGTERM.
 import { readFileSync } from "node:fs";
 import { setTimeout } from "node:timers/promises";
 import { readVersion, watchVersions } from "../../readers/ciruela-reader.js";
@@ -14,7 +14,7 @@ watchVersions(path, (version) => {
   process.stdout.write(`told ${readFileSync(`${version.path}/version`, "utf8")}\n`);
 });
 
-/** Three files with a pause between them, in which a new version may come. */
+/** Reads three files with a pause after the first, during which the version may be replaced. */
 async function request(turn) {
   running += 1;
   try {

@@ -1,4 +1,4 @@
-"""An application that reads a directory a thousand times a second: see load.mjs."""
+"""Load generator for the Python reader library. It behaves like load.mjs."""
 
 import json
 import os
@@ -11,7 +11,7 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(__file__), "../../readers"))
 import ciruela_reader
 
-A_SECOND = 1000
+REQUESTS_PER_SECOND = 1000
 path = sys.argv[1]
 requests = mixed = 0
 versions = set()
@@ -23,17 +23,17 @@ def text(version, name):
         return file.read()
 
 
-def hear():
+def watch_versions():
     for version in ciruela_reader.versions(path):
         print("told", text(version, "version"), flush=True)
 
 
 def request(turn, due):
-    """Three files with a pause between them, in which a new version may come."""
+    """Reads three files with a pause after the first, during which the version may be replaced."""
     global mixed
     with ciruela_reader.open_version(path) as version:
         first = text(version, "version")
-        if due > time.monotonic():  # otherwise it is late, and any sleep lets other programs of a busy machine go first
+        if due > time.monotonic():  # Never sleep when behind schedule: on a busy machine even sleep(0) yields the CPU.
             time.sleep(max(0, due - time.monotonic()))
         if {text(version, f"only-in-{first}"), text(version, f"pages/{turn % 10}")} != {first}:
             mixed += 1
@@ -48,11 +48,11 @@ def end(_signal, _frame):
 
 
 signal.signal(signal.SIGTERM, end)
-threading.Thread(target=hear, daemon=True).start()
+threading.Thread(target=watch_versions, daemon=True).start()
 started_at = time.monotonic()
 while True:
     requests += 1
     try:
-        request(requests, started_at + requests / A_SECOND)
+        request(requests, started_at + requests / REQUESTS_PER_SECOND)
     except OSError as error:
         failed.append(repr(error))

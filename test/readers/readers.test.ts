@@ -1,4 +1,4 @@
-/** The readers for applications, in both languages, while a directory is replaced and removed under them. */
+/** Tests the Node and Python reader libraries while the directory that they read is replaced and removed. */
 import { spawn, spawnSync } from "node:child_process";
 import {
   copyFileSync,
@@ -23,19 +23,19 @@ const LANGUAGES = [
 ] as const;
 
 type Application = {
-  /** Sends these lines, and returns the next line of the application for each. */
+  /** Sends each line to the driver process, and returns its reply to each. */
   readonly ask: (...lines: readonly string[]) => Promise<readonly string[]>;
   readonly next: () => Promise<string>;
   readonly tell: (line: string) => void;
 };
 type Place = {
-  /** Of the directory that is read. */
+  /** The path of the directory that the application reads. */
   readonly path: string;
-  /** Uploads a version, whose files `a` and `b` have this text. */
+  /** Uploads a new version in which the files `a` and `b` both contain this text. */
   readonly put: (version: string) => void;
 };
 
-/** @param mode  of the driver */
+/** Starts a driver process in the given mode on a temporary directory, runs `use`, and cleans up. */
 async function withApplication(
   command: readonly string[],
   mode: "read" | "watch" | "load",
@@ -78,7 +78,7 @@ function put(world: World, version: string): void {
   upload(world, { place: placeAt(world), sealed: seal(world), stage, mode: "replace", timestamp: uploads });
 }
 
-/** What the server does with a replaced version after `--keep-replaced`. */
+/** Deletes the replaced version, as the server does after the `--keep-replaced` delay. */
 function deleteReplaced(path: string): void {
   const folder = dirname(path);
   const old = readdirSync(folder).filter((name) => name.startsWith(".tmp."));
@@ -86,24 +86,26 @@ function deleteReplaced(path: string): void {
   for (const name of old) rmSync(join(folder, name), { recursive: true });
 }
 
-/** As the server removes one: out of sight in one step. */
+/** Removes an image as the server does: an atomic rename to a hidden name, then deletion. */
 function remove(path: string): void {
   const aside = join(dirname(path), ".tmp.removed");
   renameSync(path, aside);
   rmSync(aside, { recursive: true });
 }
 
-test.each(LANGUAGES)("%s reads all files of a request from the version that it has opened", (_, command) =>
-  withApplication(command, "read", async ({ ask }, { put }) => {
-    put("1");
-    expect(await ask("open", "a")).toEqual(["opened", "1"]);
-    put("2");
-    expect(await ask("b", "close")).toEqual(["1", "closed"]);
-    expect(await ask("open", "b", "a", "close")).toEqual(["opened", "2", "2", "closed"]);
-  }),
+test.each(LANGUAGES)(
+  "%s reads all files of a request from the version that it opened, even after a replace",
+  (_, command) =>
+    withApplication(command, "read", async ({ ask }, { put }) => {
+      put("1");
+      expect(await ask("open", "a")).toEqual(["opened", "1"]);
+      put("2");
+      expect(await ask("b", "close")).toEqual(["1", "closed"]);
+      expect(await ask("open", "b", "a", "close")).toEqual(["opened", "2", "2", "closed"]);
+    }),
 );
 
-test.each(LANGUAGES)("%s gets an error while there is no version", (_, command) =>
+test.each(LANGUAGES)("%s gets ENOENT while the directory does not exist", (_, command) =>
   withApplication(command, "read", async ({ ask }, { path, put }) => {
     expect(await ask("open")).toEqual(["ENOENT"]);
     put("1");
@@ -113,26 +115,30 @@ test.each(LANGUAGES)("%s gets an error while there is no version", (_, command) 
   }),
 );
 
-test.each(LANGUAGES)("%s is told when its version was deleted, and reads the next one", (_, command) =>
-  withApplication(command, "read", async ({ ask }, { path, put }) => {
-    put("1");
-    expect(await ask("open", "a")).toEqual(["opened", "1"]);
-    put("2");
-    deleteReplaced(path);
-    expect(await ask("b")).toEqual(["gone"]);
-    expect(await ask("open", "b", "close")).toEqual(["opened", "2", "closed"]);
-  }),
-);
-
-test.each(LANGUAGES)("%s gets the usual error for a file that the present version lacks", (_, command) =>
-  withApplication(command, "read", async ({ ask }, { put }) => {
-    put("1");
-    expect(await ask("open", "c")).toEqual(["opened", "ENOENT"]);
-  }),
+test.each(LANGUAGES)(
+  "%s gets a version-gone error when its open version is deleted, and can then open the new version",
+  (_, command) =>
+    withApplication(command, "read", async ({ ask }, { path, put }) => {
+      put("1");
+      expect(await ask("open", "a")).toEqual(["opened", "1"]);
+      put("2");
+      deleteReplaced(path);
+      expect(await ask("b")).toEqual(["gone"]);
+      expect(await ask("open", "b", "close")).toEqual(["opened", "2", "closed"]);
+    }),
 );
 
 test.each(LANGUAGES)(
-  "%s is told of each version that stays, and once of those that came meanwhile",
+  "%s gets a plain ENOENT for a file that is missing from the current version",
+  (_, command) =>
+    withApplication(command, "read", async ({ ask }, { put }) => {
+      put("1");
+      expect(await ask("open", "c")).toEqual(["opened", "ENOENT"]);
+    }),
+);
+
+test.each(LANGUAGES)(
+  "%s is notified of each new version, but only of the latest if several arrive while its callback is busy",
   (_, command) =>
     withApplication(command, "watch", async ({ next, tell }, { path, put }) => {
       put("1");
@@ -141,7 +147,7 @@ test.each(LANGUAGES)(
       put("2");
       expect(await next()).toBe("2");
       put("3");
-      put("4"); // the application still works on the second
+      put("4"); // The callback is still busy with version 2.
       tell("go on");
       expect(await next()).toBe("4");
       tell("go on");
@@ -151,7 +157,7 @@ test.each(LANGUAGES)(
     }),
 );
 
-test.each(LANGUAGES)("%s is told of versions in another folder of the same name", (_, command) =>
+test.each(LANGUAGES)("%s keeps watching after the parent directory is replaced", (_, command) =>
   withApplication(command, "watch", async ({ next, tell }, { path, put }) => {
     put("1");
     expect(await next()).toBe("1");
@@ -167,18 +173,23 @@ test.each(LANGUAGES)("%s is told of versions in another folder of the same name"
   }),
 );
 
-test.each(LANGUAGES)("%s gives the error of a wrong version to its function, and goes on", (_, command) =>
-  withApplication(command, "load", async ({ next }, { put }) => {
-    put("1");
-    expect(await next()).toBe("1");
-    put("wrong");
-    expect(await next()).toBe("error");
-    put("3");
-    expect(await next()).toBe("3");
-  }),
+test.each(LANGUAGES)(
+  "%s passes a load error to the error callback, and loads the next version",
+  (_, command) =>
+    withApplication(command, "load", async ({ next }, { put }) => {
+      put("1");
+      expect(await next()).toBe("1");
+      put("wrong");
+      expect(await next()).toBe("error");
+      put("3");
+      expect(await next()).toBe("3");
+    }),
 );
 
-/** Runs a program beside the directory `current`, and `wrong` and `mended`, which it may put in that place. */
+/**
+ * Runs a script against a directory `current`. The script may rename its siblings `wrong` (invalid JSON) and `mended`
+ * (valid JSON) into its place.
+ */
 async function runBeside(prices: string | null, language: "js" | "python", text: (site: string) => string) {
   const world = await realWorld();
   try {
@@ -218,14 +229,17 @@ while (prices?.[0] !== 3) await setTimeout(10);
 console.log(prices);
 process.exit();`;
 
-test("the example for Node keeps its prices through a wrong file, and takes the next ones", async () => {
+test("the manual's Node example keeps its last good data when a version is invalid, and loads the next version", async () => {
   const text = (site: string) => `${exampleIn("js", site)}console.log(page + style);${NODE_STEPS}`;
   const ended = await runBeside("[1]", "js", text);
   expect(ended).toMatchObject({ status: 0, stdout: "pagestyle\n[ 1 ]\n[ 3 ]\n" });
   expect(ended.stderr).toMatch(/\/current: this version was not loaded.*SyntaxError/);
 });
 
-/** @param tell  a function in JavaScript, which may call `load` */
+/**
+ * Returns a function that builds a Node script which watches the site directory.
+ * @param tell JavaScript source of the version callback, which may call `load`.
+ */
 function watching(tell: string): (site: string) => string {
   return (site) => `
 import { readFileSync } from "node:fs";
@@ -237,10 +251,10 @@ watchVersions(site, ${tell});${NODE_STEPS}`;
 }
 
 test.each([
-  ["a promise that fails", "[1]", "async (version) => load(version)", "[ 1 ]"],
+  ["a rejected promise", "[1]", "async (version) => load(version)", "[ 1 ]"],
   ["a thrown null", "[1]", "(version) => { try { load(version); } catch { throw null; } }", "[ 1 ]"],
-  ["a first version that comes after the start", null, "load", "undefined"],
-])("Node goes on after %s", async (_, prices, tell, kept) => {
+  ["starting before the first version exists", null, "load", "undefined"],
+])("the Node version watcher keeps running after %s", async (_, prices, tell, kept) => {
   expect(await runBeside(prices, "js", watching(tell))).toMatchObject({
     status: 0,
     stdout: `${kept}\n[ 3 ]\n`,
@@ -251,13 +265,16 @@ test.each([
   ["Node", "js", (site: string) => exampleIn("js", site), "SyntaxError"],
   ["Node with a promise", "js", watching("async (version) => load(version)"), "SyntaxError"],
   ["Python", "python", (site: string) => exampleIn("python", site), "JSONDecodeError"],
-] as const)("%s does not start with a wrong file: it has no good value", async (_, language, text, error) => {
-  expect(await runBeside("[1,]", language, text)).toMatchObject({
-    status: 1,
-    stdout: "",
-    stderr: expect.stringContaining(error),
-  });
-});
+] as const)(
+  "%s exits with an error if the first version is invalid, because it has no previous data",
+  async (_, language, text, error) => {
+    expect(await runBeside("[1,]", language, text)).toMatchObject({
+      status: 1,
+      stdout: "",
+      stderr: expect.stringContaining(error),
+    });
+  },
+);
 
 const PYTHON_STEPS = `
 import os
@@ -270,14 +287,14 @@ for name in "wrong", "mended":
     os.rename(os.path.join(os.path.dirname(site), name), site)
     print(prices(), prices())`;
 
-test("the example for Python keeps its prices through a wrong file and a removal, also after a fork", async () => {
+test("the manual's Python example keeps its last good data after an invalid version or a removal, even in a forked child", async () => {
   const ended = await runBeside("[1]", "python", (site) => `${exampleIn("python", site)}${PYTHON_STEPS}`);
   expect(ended).toMatchObject({ status: 0, stdout: "pagestyle [1]\n[1] [1] [1]\n[1] [3] [3]\n" });
   expect(ended.stderr.match(/\/current: this version was not loaded/g)).toHaveLength(1);
   expect(ended.stderr).toContain("JSONDecodeError");
 });
 
-test("a copy with the name that the manual gives works in a CommonJS project", () => {
+test("the Node reader works in a CommonJS project when copied under the file name that the manual gives", () => {
   const top = join(import.meta.dirname, "../..");
   const [, name = ""] =
     /reader\.js\) as `(.*)`/.exec(readFileSync(join(top, "docs/applications.md"), "utf8")) ?? [];

@@ -1,4 +1,4 @@
-/** Applications that read without pause while a real server replaces what they read. */
+/** Runs the Node and Python load generators while a real server repeatedly replaces the directory that they read. */
 import { join } from "node:path";
 import { upload } from "../../adapters/cli/steps/upload.ts";
 import { findPrivateKeys } from "../../adapters/keys/private.ts";
@@ -13,23 +13,24 @@ const APPLICATIONS = {
 } as const;
 const PATH = "/site/current" as VPath;
 const PAGES = 10;
-const TOLD_MS_MAX = 30_000; // on a machine with much else to do
+const TOLD_MS_MAX = 30_000; // Generous, because the machine may be heavily loaded.
 
+/** The statistics that a load generator reports. */
 export type Seen = {
-  /** Versions of which the application was told, in that order. */
+  /** The versions that the application was notified of, in order. */
   readonly told: readonly number[];
   readonly requests: number;
-  /** Requests that have read files of two versions. */
+  /** Number of requests that read files from two different versions. */
   readonly mixed: number;
-  /** Requests that have missed a file or a directory. */
+  /** Number of requests that failed because a file or directory was missing. */
   readonly failed: number;
   readonly example: string | null;
-  /** Different versions that requests have read. */
+  /** Number of distinct versions that the requests read. */
   readonly versions: number;
   readonly seconds: number;
 };
 
-/** Uploads versions 1 to `count`, each when both applications were told of the one before. */
+/** Uploads versions 1 to `count`, waiting after each until both applications have been notified of it. */
 export async function readThroughSwaps(
   rig: Rig,
   count: number,
@@ -37,13 +38,17 @@ export async function readThroughSwaps(
   await put(rig, 1);
   const target = join(rig.rootOf(1), "current");
   const [node, python] = [APPLICATIONS.node, APPLICATIONS.python].map((words) => start([...words, target]));
-  if (node === undefined || python === undefined) throw new Error("two applications are started");
+  if (node === undefined || python === undefined) throw new Error("both applications must have started");
   try {
     for (let version = 1; version <= count; version++) {
       if (version > 1) await put(rig, version);
       const isTold = (each: Running): boolean =>
         each.end() !== null || each.log().includes(`told ${version}\n`);
-      await until(`both are told of version ${version}`, () => isTold(node) && isTold(python), TOLD_MS_MAX);
+      await until(
+        `both applications are notified of version ${version}`,
+        () => isTold(node) && isTold(python),
+        TOLD_MS_MAX,
+      );
     }
   } finally {
     await Promise.all([node, python].map((each) => each.stop("SIGTERM")));
@@ -56,7 +61,7 @@ async function put(rig: Rig, version: number): Promise<void> {
   const pages = Array.from({ length: PAGES }, (_, at) => [`pages/${at}`, text]);
   const files = { version: text, [`only-in-${text}`]: text, ...Object.fromEntries(pages) };
   const source = plant(rig.path(`version-${version}`), files) as RootName;
-  // The client's own code in this process: a start of Node for each would take most of the time.
+  // Run the uploader in this process, because starting Node for each version would dominate the test's time.
   const { keys } = findPrivateKeys({ files: [rig.keyFile], variables: [] }, {});
   const clusters = [{ name: "one", entryPoints: [rig.addressOf(1)] }];
   const job = { source, path: PATH, mode: "replace", oldImage: null } as const;

@@ -1,4 +1,4 @@
-/** What a recording takes of the memory, and what becomes of it beyond its bounds. */
+/** Tests the memory limits of the event recorder, and its behaviour when a limit is exceeded. */
 import { randomBytes } from "node:crypto";
 import { setImmediate } from "node:timers/promises";
 import { expect, test } from "vitest";
@@ -33,7 +33,7 @@ function recorderWith(images: number): {
 const sizeOf = (recorder: Recorder): number =>
   recorder.parts(null).reduce((sum, { length }) => sum + length, 0);
 
-test("with 10,000 images the last minutes take at most 32 MiB, however much happens", async () => {
+test("the recorder stays below 32 MiB with 10,000 images, however many events arrive", async () => {
   const { recorder, hear } = recorderWith(10_000);
   let most = 0;
   for (let heard = 0; heard < 24 * MIB; heard += 2_000 * PACKET_BYTES) {
@@ -46,14 +46,14 @@ test("with 10,000 images the last minutes take at most 32 MiB, however much happ
   expect(most).toBeLessThan(32 * MIB);
 }, 60_000);
 
-test("with more images a recording says why it cannot be replayed, and takes no memory", () => {
+test("the recorder stops and reports the reason when the server has more than 10,000 images", () => {
   const { recorder, hear } = recorderWith(10_001);
   hear(2_000);
   expect(recorder.trouble()).toBe("the server has 10001 paths, but a recording can hold only 10000");
   expect(sizeOf(recorder)).toBeLessThan(100);
 });
 
-test("an event that is too large is left out, and the recording begins anew a moment later", () => {
+test("the recorder skips an oversized event, and starts a new recording after a delay", () => {
   const rig = createRig();
   rig.start();
   const machine = { step: () => [], wakeAt: () => 0 as MonoMs };

@@ -1,4 +1,4 @@
-/** Files of recordings: what is damaged, cut off or of another version is refused in words. */
+/** Tests recording files: replay, rotation, and the error messages for corrupt, truncated or incompatible files. */
 import { randomBytes } from "node:crypto";
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -27,7 +27,7 @@ function recorded(more: Partial<About> = {}): Buffer {
   return readFileSync(writeRecording(folder, { ...ABOUT, ...more }, recorder.parts(null)));
 }
 
-/** Exit status and output of `replay` for a file with these bytes. */
+/** Runs the `replay` command on a file with these bytes, and returns its exit status and output. */
 async function replay(bytes: Buffer): Promise<{ readonly status: number; readonly text: string }> {
   const file = join(folder, "given");
   writeFileSync(file, bytes);
@@ -43,7 +43,7 @@ async function replay(bytes: Buffer): Promise<{ readonly status: number; readonl
   }
 }
 
-test("a whole file is replayed, and one without its end up to there", async () => {
+test("replays a complete recording, and replays a truncated one with a warning", async () => {
   const whole = recorded();
   expect(await replay(whole)).toMatchObject({ status: 0, text: expect.stringContaining("51 events") });
   expect((await replay(whole)).text).toMatch(
@@ -54,7 +54,7 @@ test("a whole file is replayed, and one without its end up to there", async () =
   expect(parseRecording(whole.subarray(0, -9)).isCut).toBe(true);
 });
 
-test("after many events a recording begins at a later state, from which it is replayed", async () => {
+test("drops the oldest events of a long recording, and replays from a later snapshot", async () => {
   const rig = createRig();
   const { node, now } = rig;
   const machine = { step: step.bind(null, node), wakeAt: () => wakeAt(node) };
@@ -73,7 +73,7 @@ test("after many events a recording begins at a later state, from which it is re
   expect(events).toBeLessThan(rounds * packets);
 }, 60_000);
 
-test("a server that ends on the same bug again and again keeps the first recording of it", () => {
+test("keeps the first recording of a crash when the server crashes repeatedly on the same bug", () => {
   const kept = mkdtempSync(join(tmpdir(), "ciruela-kept-"));
   try {
     const write = (minute: number, more: Partial<About>): void => {
@@ -84,11 +84,11 @@ test("a server that ends on the same bug again and again keeps the first recordi
     write(1, { why: "signal" });
     for (let minute = 10; minute < 20; minute++) write(minute, { failure: "the index is gone (fetch.ts:3)" });
     expect(minutes()).toEqual([1, 10, 19]);
-    // Two bugs that take turns push out neither of their first recordings.
+    // When two bugs alternate, the first recording of each is kept.
     for (let minute = 20; minute < 30; minute++)
       write(minute, { failure: minute % 2 === 0 ? "another (a.ts:1)" : "the index is gone (fetch.ts:3)" });
     expect(minutes()).toEqual([10, 20, 29]);
-    // A recording is replayed by the version that wrote it, so a new version has a first one of its own.
+    // A recording can only be replayed by the version that wrote it, so each version keeps its own first recording.
     write(30, { failure: "the index is gone (fetch.ts:3)", version: "1.2.4" });
     write(31, { failure: "the index is gone (fetch.ts:3)", version: "1.2.4" });
     expect(minutes()).toEqual([20, 30, 31]);
@@ -97,7 +97,7 @@ test("a server that ends on the same bug again and again keeps the first recordi
   }
 });
 
-test("a changed byte is found, wherever it is", () => {
+test("detects a corrupted byte anywhere in a recording", () => {
   const whole = recorded();
   const begin = whole.indexOf("}\n") + 2;
   for (let at = begin + 8; at < whole.length - 8; at += 97) {
@@ -110,18 +110,18 @@ test("a changed byte is found, wherever it is", () => {
   }
 });
 
-test("another format names the version that is needed", async () => {
+test("rejects a recording in another format, and reports both format versions", async () => {
   const other = Buffer.concat([Buffer.from("ciruela recording 9\n"), recorded().subarray(20)]);
   await expect(replay(other)).rejects.toThrow("the recording has format 9, but this version reads format 4");
 });
 
-test("a recording of a server that went on is no test", async () => {
+test("refuses to save a recording as a regression test if the server did not crash", async () => {
   const file = join(folder, "went-on");
   writeFileSync(file, recorded());
   await expect(keepRecorded(file, join(folder, "kept"), null)).rejects.toThrow("did not crash in its kernel");
 });
 
-test("a recording without a state says why it cannot be replayed", async () => {
+test("reports why an incomplete recording cannot be replayed", async () => {
   const incomplete = recorded({
     incomplete: "the server has 10001 paths, but a recording can hold only 10000",
   });

@@ -1,4 +1,4 @@
-/** Recordings of servers that ended on a bug: this code does not fail in any of them. */
+/** Regression tests that replay saved recordings of server crashes. The current code must not fail on any of them. */
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -10,7 +10,7 @@ import { replay } from "../../sim/recorded/replay.ts";
 
 const FOLDER = new URL("./kept/", import.meta.url);
 
-test.each(readdirSync(FOLDER))("%s", (name) => {
+test.each(readdirSync(FOLDER))("replays the saved crash recording %s without failing", (name) => {
   const { parts, isCut } = parseRecording(readFileSync(new URL(name, FOLDER)));
   expect(isCut).toBe(false);
   const { endedInStep, ended, failed, steps } = replay(function* () {
@@ -21,7 +21,7 @@ test.each(readdirSync(FOLDER))("%s", (name) => {
   expect(failed).toBeNull();
 });
 
-test("a recording is kept as it is, with the answer whether this code still fails in it", async () => {
+test("saves a recording unchanged as a regression test, and reports whether it still reproduces the crash", async () => {
   const folder = mkdtempSync(join(tmpdir(), "ciruela-kept-"));
   const first = fileURLToPath(new URL("answer-ended-twice.recording", FOLDER));
   const [sound, planted] = [join(folder, "sound"), join(folder, "planted")];

@@ -1,4 +1,7 @@
-/** The server as it is shipped, with a bug planted in its kernel: a copy of `dist/` whose server is built anew. */
+/**
+ * Builds the production server with a mutant (a deliberate bug) in its kernel, by copying `dist/` and rebundling the
+ * server.
+ */
 import { cpSync, symlinkSync } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { join, relative } from "node:path";
@@ -8,7 +11,7 @@ import { mutate, readMutant } from "../../sim/cli/mutant.ts";
 
 const ROOT = fileURLToPath(new URL("../..", import.meta.url));
 
-/** @returns the program, in the new folder */
+/** Builds the server with the named mutant into `folder`, and returns the path of its entry point. */
 export async function plantedServer(folder: string, name: string): Promise<string> {
   const mutant = readMutant(name);
   cpSync(join(ROOT, "dist"), folder, { recursive: true });

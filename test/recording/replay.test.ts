@@ -1,4 +1,6 @@
-/** What a recording of a server keeps is enough to do the same again: from any snapshot on, in simulated clusters. */
+/**
+ * Checks in simulated clusters that a recording contains enough to replay a server exactly, starting from any snapshot.
+ */
 import { expect, test } from "vitest";
 import type { Effect } from "../../kernel/effect.ts";
 import { step, type NodeState } from "../../kernel/node.ts";
@@ -14,11 +16,14 @@ import { runScript } from "../../sim/run/run.ts";
 import type { Cast } from "../../sim/run/participants.ts";
 
 const SEEDS = [1, 4, 6];
-const EVENTS_EACH = 90; // from one snapshot to the next
+const EVENTS_EACH = 90; // Number of events between snapshots.
 
 const crypto = createCrypto(await createFastCrypto());
 
-/** Contents of files and texts of indexes that a server has in memory stand in no recording of it. */
+/**
+ * Asserts that a snapshot contains none of the file data or index text that the server has in memory. Returns the
+ * number of buffers checked.
+ */
 function expectNoContents(state: NodeState, bytes: Uint8Array): number {
   const long = [...contentsOf(state)]
     .map((each) => Buffer.from(each as Uint8Array))
@@ -27,57 +32,63 @@ function expectNoContents(state: NodeState, bytes: Uint8Array): number {
   return long.length;
 }
 
-test.each(SEEDS)("seed %i: what was recorded is done again, and the server knows the same", (seed) => {
-  const indexes = new Map<string, PackedIndex>();
-  let contents = 0;
-  const parts: { readonly bytes: Uint8Array; readonly digest: string; readonly bags: ReadonlySet<string> }[] =
-    [];
-  const cast: Cast = {
-    ...kernelCast,
-    node(spec, start) {
-      const process = kernelCast.node(spec, start);
-      const state = process.inspect?.() as NodeState;
-      const bags = process.bags ?? new Set<string>();
-      const writer = createItemWriter((index) => indexes.set(index.image, index));
-      let events = 0;
-      return {
-        ...process,
-        machine: {
-          ...process.machine,
-          step(event, now) {
-            if (events % EVENTS_EACH === 0) {
-              if (events > 0) parts.push({ bytes: writer.take(), digest: knownBy(state, bags), bags });
-              writer.snapshot(state, now, 1e9);
-              contents += expectNoContents(state, writer.take());
-              writer.snapshot(state, now, 1e9);
-            }
-            events += 1;
-            writer.event(event, now, 1e9);
-            const effects = process.machine.step(event, now);
-            writer.outcome(effects);
-            return effects;
+test.each(SEEDS)(
+  "seed %i: replaying each recorded segment reproduces the server's effects and final state",
+  (seed) => {
+    const indexes = new Map<string, PackedIndex>();
+    let contents = 0;
+    const parts: {
+      readonly bytes: Uint8Array;
+      readonly digest: string;
+      readonly bags: ReadonlySet<string>;
+    }[] = [];
+    const cast: Cast = {
+      ...kernelCast,
+      node(spec, start) {
+        const process = kernelCast.node(spec, start);
+        const state = process.inspect?.() as NodeState;
+        const bags = process.bags ?? new Set<string>();
+        const writer = createItemWriter((index) => indexes.set(index.image, index));
+        let events = 0;
+        return {
+          ...process,
+          machine: {
+            ...process.machine,
+            step(event, now) {
+              if (events % EVENTS_EACH === 0) {
+                if (events > 0) parts.push({ bytes: writer.take(), digest: knownBy(state, bags), bags });
+                writer.snapshot(state, now, 1e9);
+                contents += expectNoContents(state, writer.take());
+                writer.snapshot(state, now, 1e9);
+              }
+              events += 1;
+              writer.event(event, now, 1e9);
+              const effects = process.machine.step(event, now);
+              writer.outcome(effects);
+              return effects;
+            },
           },
-        },
-      };
-    },
-  };
-  runScript(planScript(seed, null), cast, { crypto: crypto });
-  expect(contents).toBeGreaterThan(0);
-  expect(parts.length).toBeGreaterThan(1);
-  for (const { bytes, digest, bags } of parts) {
-    let node: NodeState | null = null;
-    let effects: readonly Effect[] = [];
-    let count = 0;
-    for (const item of readItems(bytes, { ...nothingBefore(), indexes })) {
-      if (item.kind === "snapshot") node = item.node;
-      else if (item.kind === "event" && node !== null) {
-        effects = step(node, item.event, item.now);
-        count += 1;
-      } else if (item.kind === "outcome" && sumOfEffects(effects) !== item.sum) {
-        throw new Error(`event ${count} has other effects: ${effects.map(({ kind }) => kind).join(", ")}`);
+        };
+      },
+    };
+    runScript(planScript(seed, null), cast, { crypto: crypto });
+    expect(contents).toBeGreaterThan(0);
+    expect(parts.length).toBeGreaterThan(1);
+    for (const { bytes, digest, bags } of parts) {
+      let node: NodeState | null = null;
+      let effects: readonly Effect[] = [];
+      let count = 0;
+      for (const item of readItems(bytes, { ...nothingBefore(), indexes })) {
+        if (item.kind === "snapshot") node = item.node;
+        else if (item.kind === "event" && node !== null) {
+          effects = step(node, item.event, item.now);
+          count += 1;
+        } else if (item.kind === "outcome" && sumOfEffects(effects) !== item.sum) {
+          throw new Error(`event ${count} has other effects: ${effects.map(({ kind }) => kind).join(", ")}`);
+        }
       }
+      expect(count).toBe(EVENTS_EACH);
+      if (node !== null) expect(knownBy(node, bags)).toBe(digest);
     }
-    expect(count).toBe(EVENTS_EACH);
-    if (node !== null) expect(knownBy(node, bags)).toBe(digest);
-  }
-});
+  },
+);

@@ -1,8 +1,9 @@
+/** Tests the disk requests that garbage collection uses to list and delete stored indexes. */
 import { expect, test } from "vitest";
 import { done, placeAt, plant, started, seal, upload, worlds } from "../storage/world.ts";
 
 test.each(worlds)(
-  "in $world an index is listed by its folder and goes when it is dropped",
+  "lists a stored index under its directory and deletes it idempotently in $world",
   async ({ make }) => {
     const world = await make();
     plant(world, world.roots.source, { file: "1" });
@@ -20,7 +21,7 @@ test.each(worlds)(
     expect(started(world).complete).toBe(true);
     world.restart();
     const { complete } = done(world, "recovered", { kind: "recover", keys: [], tag: "r2" });
-    expect(complete).toBe(false); // states of a directory that is not configured any more
+    expect(complete).toBe(false); // Some state files belong to a directory that is no longer configured.
     world.end();
   },
 );

@@ -1,11 +1,16 @@
-/** Keep lists as people and their programs write them, and what they protect. */
+/**
+ * Tests the parser for keep lists in the many forms that people and scripts write, and which images each line protects.
+ */
 import { expect, test } from "vitest";
 import type { VPath } from "../../kernel/ids.ts";
 import { type Images, meaningOf, parseKeepList } from "../../kernel/keep-list.ts";
 
 const ROOTS = ["/srv/ciruela/releases", "/mnt/disk1/releases"];
 
-/** What a list means where these images are; names are below the key. */
+/**
+ * Returns the images that a keep list protects and the numbers of its unparsable lines. `here` lists the stored images,
+ * relative to `/rel`.
+ */
 function meant(text: string, here: readonly string[] = ["v1", "v2"], numLevels = 1) {
   const all = here.map((name) => `/rel/${name}` as VPath);
   const images: Images = {
@@ -46,7 +51,7 @@ test.each([
   ["\u001b[01;34m/srv/ciruela/releases/v1\u001b[0m"],
   ["\u001b]8;;file://host/srv/ciruela/releases/v1\u0007v1\u001b]8;;\u0007"],
   ["\u200bv1\u00a0"],
-])("%j names v1", (line) => {
+])("reads the line %j as the image v1", (line) => {
   for (const text of [line, `${line}\n`, `\ufeff# kept\r\n\r\n${line}\r\n`, `# kept\r${line}\r`])
     expect(meant(text)).toEqual({ kept: ["v1"], unread: [] });
 });
@@ -73,12 +78,12 @@ test.each([
   ["v1\u0085v2"],
   ["\u001b[01;34mv1\u001b[0m  \u001b[01;34mv2\u001b[0m"],
   [`v1 ${"#".repeat(5_000)}`],
-])("the line %j counts as unread", (line) => {
+])("reports the line %j as unparsable", (line) => {
   expect(meant(`v2\n${line}\n`)).toEqual({ kept: ["v2"], unread: [2] });
 });
 
 test.each(["- v1", '"v1"', "v1 # old", "v1 v2", "v1=shop", "v1,", "/srv", "2026-12-20T18:00"])(
-  "an image that is really called %j is the one that is meant",
+  "prefers an image that is literally named %j",
   (name) => {
     const here = ["v1", "v2", name.replace(/^\//, "")];
     expect(meant(`${name}\n`, here)).toEqual({ kept: here.slice(2), unread: [] });
@@ -94,11 +99,11 @@ test.each([
   "\u0432\u0435\u0440\u0441\u0438\u044f-1",
   "[",
   "none",
-])("%j is a name without an image, and stops nothing", (line) => {
+])("ignores the line %j, which names no stored image, without an error", (line) => {
   expect(meant(`${line}\nv1\n`)).toEqual({ kept: ["v1"], unread: [] });
 });
 
-test("of two levels: both names, with the key or the place in front; one alone is unread", () => {
+test("requires both components of a two-level name, with an optional key or root prefix", () => {
   const here = ["eu/v1", "us/v1", "rel/v1"];
   const of = (line: string) => meant(`${line}\n`, here, 2);
   for (const line of ["eu/v1", "/eu//v1/", "/rel/eu/v1", "releases/eu/v1", "/srv/ciruela/releases/eu/v1 # x"])
@@ -108,7 +113,7 @@ test("of two levels: both names, with the key or the place in front; one alone i
     expect(of(line).unread).toEqual([1]);
 });
 
-test("a name counts in the form of its letters that the disk has", () => {
+test("matches a name whichever Unicode normalisation form the disk uses", () => {
   expect(meant("\u00e9t\u00e9\n", ["e\u0301te\u0301"]).kept).toEqual(["e\u0301te\u0301"]);
   expect(meant("e\u0301te\u0301\n", ["\u00e9t\u00e9"]).kept).toEqual(["\u00e9t\u00e9"]);
 });

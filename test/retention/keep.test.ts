@@ -1,3 +1,4 @@
+/** Tests the retention policy, which selects the images that `auto-clean` keeps. */
 import { readFileSync } from "node:fs";
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
@@ -22,26 +23,29 @@ const { cases } = JSON.parse(readFileSync(new URL("../vectors/cleanup.json", imp
   readonly cases: readonly Case[];
 };
 
-describe("the cases of cleanup.json", () => {
-  test.each(cases.map((each, at) => [`${at + 1}: ${each.note}`, each] as const))("%s", (_, each) => {
-    const images = each.items.map(({ name, signature_ages_s }) => ({
-      name,
-      since: Math.min(...signature_ages_s.map((age) => NOW - age * 1000)),
-    }));
-    const rules = {
-      keepMin: each.config.keep_min_directories,
-      keepMax: each.config.keep_max_directories,
-      keepRecentMs: each.config.keep_recent_s * 1000,
-    };
-    const kept = selectKept(images, (name) => each.keep_list.includes(name), rules, NOW);
-    expect([...kept].toSorted()).toEqual(each.used.toSorted());
-    expect(
-      images
-        .map(({ name }) => name)
-        .filter((name) => !kept.has(name))
-        .toSorted(),
-    ).toEqual(each.unused.toSorted());
-  });
+describe("retention vectors from cleanup.json", () => {
+  test.each(cases.map((each, at) => [`${at + 1}: ${each.note}`, each] as const))(
+    "keeps the expected images in case %s",
+    (_, each) => {
+      const images = each.items.map(({ name, signature_ages_s }) => ({
+        name,
+        since: Math.min(...signature_ages_s.map((age) => NOW - age * 1000)),
+      }));
+      const rules = {
+        keepMin: each.config.keep_min_directories,
+        keepMax: each.config.keep_max_directories,
+        keepRecentMs: each.config.keep_recent_s * 1000,
+      };
+      const kept = selectKept(images, (name) => each.keep_list.includes(name), rules, NOW);
+      expect([...kept].toSorted()).toEqual(each.used.toSorted());
+      expect(
+        images
+          .map(({ name }) => name)
+          .filter((name) => !kept.has(name))
+          .toSorted(),
+      ).toEqual(each.unused.toSorted());
+    },
+  );
 });
 
 const arbitraryImages: fc.Arbitrary<readonly Aged[]> = fc.uniqueArray(
@@ -57,7 +61,7 @@ const arbitraryRules = fc.record({
   keepRecentMs: fc.integer({ min: 0, max: 60 }),
 });
 
-test("what stays does not depend on the order, has the newest, the listed and enough of them", () => {
+test("keeps the newest and all listed images within the limits, regardless of input order", () => {
   const given = fc.tuple(arbitraryImages, fc.func(fc.boolean()), arbitraryRules);
   fc.assert(
     fc.property(given, ([images, listed, rules]) => {
@@ -76,7 +80,7 @@ test("what stays does not depend on the order, has the newest, the listed and en
   );
 });
 
-test("of images of one age every server keeps the same, whichever it has met first", () => {
+test("breaks ties between images of the same age identically on every server", () => {
   const images = ["c", "a", "e", "b", "d"].map((name) => ({ name, since: NOW - 1_000 }));
   const kept = (some: readonly Aged[]) =>
     [...selectKept(some, () => false, { keepMin: 2, keepMax: 2, keepRecentMs: 2_000 }, NOW)].toSorted();

@@ -1,6 +1,7 @@
 /**
- * A thousand images on servers whose clocks are a minute apart, by `keep-min 2, keep-max 100, keep-recent 1 day` and a keep
- * list. Some become old while they are judged, at another moment on each server.
+ * Tests that servers whose clocks are up to a minute apart retain the same subset of a thousand images, with
+ * `keep-min 2`, `keep-max 100`, `keep-recent 1 day` and a keep list. Some images expire during the test, at a different
+ * moment on each server.
  */
 import { expect, test } from "vitest";
 import { createRig, found, imageOf, keepList, pathOf, type Rig, stateOf, WALL } from "../kernel/rig.ts";
@@ -13,12 +14,15 @@ const SETTINGS = {
   keepRecentMs: DAY_MS,
   keepListFile: "/keep",
 };
-const SOON_MS = 90_000; // what is younger than a day by less is old at the end, by the clock of each server
+const SOON_MS = 90_000; // An image within this margin of a day old expires during the test on every server.
 const CLOCKS = [-30_000, 0, 30_000];
 
 type Image = { readonly name: string; readonly age: number; readonly listed: boolean };
 
-/** Ages in another order than names: so many that stay recent, ten that become old, and all others old. */
+/**
+ * Generates images whose ages are unrelated to their names: `recent` that stay recent, ten that expire during the test,
+ * and the rest already expired.
+ */
 function images(recent: number): readonly Image[] {
   return Array.from({ length: IMAGES }, (_, at) => {
     const rank = (at * 377) % IMAGES;
@@ -29,12 +33,12 @@ function images(recent: number): readonly Image[] {
   });
 }
 
-/** Removes from its disk what it is asked to, for some seconds; the names. */
+/** Runs the server for `seconds`, completing its disk requests, and returns the paths that it removed. */
 function removedBy(rig: Rig, seconds: number): readonly string[] {
   const removed: string[] = [];
   for (let second = 0; second < seconds; second++) {
     rig.wait(1_000);
-    // A disk that leaves the others without an answer is frozen.
+    // Complete the other requests too, or the server would consider its disk frozen.
     for (const { request } of rig.pending.filter((each) => each.request.kind !== "remove"))
       rig.done(
         request.kind,
@@ -51,27 +55,30 @@ function removedBy(rig: Rig, seconds: number): readonly string[] {
 }
 
 test.each([
-  ["more recent ones than may stay", 150],
-  ["fewer", 60],
-])("all servers keep the same of %s, what is listed always, and everything without a list", (_, recent) => {
-  const all = images(recent);
-  const here = all.map(({ name, age }, at) => found(pathOf(name), stateOf(imageOf(at), WALL - age)));
+  ["more recent images than keep-max", 150],
+  ["fewer recent images than keep-max", 60],
+])(
+  "removes the same unlisted images on every server, and none until the keep list is read, with %s",
+  (_, recent) => {
+    const all = images(recent);
+    const here = all.map(({ name, age }, at) => found(pathOf(name), stateOf(imageOf(at), WALL - age)));
 
-  const listed = all.filter((each) => each.listed).map(({ name }) => pathOf(name));
-  // By counting, not by the selection: the newest of those that are younger than a day, and what is listed.
-  const stays = ({ age, listed: named }: Image) =>
-    named || (age < DAY_MS - SOON_MS && all.filter((other) => other.age < age).length < KEEP_MAX);
-  const gone = all.filter((each) => !stays(each)).map(({ name }) => pathOf(name));
-  for (const clock of CLOCKS) {
-    const rig = createRig({ settings: SETTINGS, peers: 0, limits: { oldTreeGraceMs: 0 } });
-    rig.setClock(clock);
-    rig.start(here);
-    expect(removedBy(rig, 35)).toEqual([]); // the list has not been read
-    rig.feed(keepList(null));
-    expect(removedBy(rig, 35)).toEqual([]);
-    expect([...rig.node.problems.list.keys()]).toEqual(["keep list of site"]);
-    rig.feed(keepList(listed));
-    expect(removedBy(rig, SOON_MS / 1_000 + 60).toSorted()).toEqual(gone.toSorted());
-    expect([...rig.node.problems.list.keys()]).toEqual([]);
-  }
-});
+    const listed = all.filter((each) => each.listed).map(({ name }) => pathOf(name));
+    // Compute the expected set independently: the listed images, plus the newest of those younger than a day.
+    const stays = ({ age, listed: named }: Image) =>
+      named || (age < DAY_MS - SOON_MS && all.filter((other) => other.age < age).length < KEEP_MAX);
+    const gone = all.filter((each) => !stays(each)).map(({ name }) => pathOf(name));
+    for (const clock of CLOCKS) {
+      const rig = createRig({ settings: SETTINGS, peers: 0, limits: { oldTreeGraceMs: 0 } });
+      rig.setClock(clock);
+      rig.start(here);
+      expect(removedBy(rig, 35)).toEqual([]); // The keep list has not been read yet.
+      rig.feed(keepList(null));
+      expect(removedBy(rig, 35)).toEqual([]);
+      expect([...rig.node.problems.list.keys()]).toEqual(["keep list of site"]);
+      rig.feed(keepList(listed));
+      expect(removedBy(rig, SOON_MS / 1_000 + 60).toSorted()).toEqual(gone.toSorted());
+      expect([...rig.node.problems.list.keys()]).toEqual([]);
+    }
+  },
+);

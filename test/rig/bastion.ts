@@ -6,7 +6,10 @@ import type { Rig } from "./rig.ts";
 
 export type Proxy = { readonly address: string; close(): void };
 
-/** Forwards each connection to the next of `servers` in turn. With no servers it accepts connections and never responds. */
+/**
+ * Starts a TCP proxy that forwards connections to `servers` in round-robin order. With no servers, it accepts
+ * connections and never responds.
+ */
 export async function startProxy(rig: Rig, servers: readonly number[]): Promise<Proxy> {
   const sockets = new Set<Socket>();
   let turn = 0;
@@ -33,7 +36,10 @@ export async function startProxy(rig: Rig, servers: readonly number[]): Promise<
   };
 }
 
-/** The environment of a client whose connections to the servers' own port all go to `address`; by default they are refused. */
+/**
+ * Returns environment variables that redirect a client's direct connections to the servers to `address`. By default
+ * nothing listens there, so they are refused.
+ */
 export function divertDirectConnections(
   rig: Rig,
   address = `${rig.addressOf(101)}:${rig.port}`,

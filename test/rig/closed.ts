@@ -1,4 +1,4 @@
-/** What real servers of a closed cluster need, and their pages over TLS. */
+/** Helpers for real servers in closed mode: writing the cluster key, and fetching status pages over TLS. */
 import { writeFileSync } from "node:fs";
 import { request } from "node:https";
 import { join } from "node:path";
@@ -9,13 +9,17 @@ export type Answer = { readonly status: number; readonly body: string; readonly 
 
 export const CLUSTER = clusterKeyOf(Buffer.alloc(32, 33));
 
-/** Writes the files that close a server; all others of its folder stay. */
+/**
+ * Writes `cluster.key` and `server.yaml` to put a server into closed mode (or `mode`). Other configuration files are
+ * left alone.
+ */
 export function closeServer(config: string, keys: readonly ClusterKey[] = [CLUSTER], mode = "closed"): void {
   const lines = keys.map(({ secret }) => printClusterKey(secret));
   writeFileSync(join(config, "cluster.key"), lines.join(""), { mode: 0o600 });
   writeFileSync(join(config, "server.yaml"), `mode: ${mode}\n`);
 }
 
+/** Fetches a status page over TLS, authenticated with the token derived from the cluster key. */
 export function securePage(host: string, port: number, path: string, key = CLUSTER): Promise<Answer> {
   return new Promise((done, failed) => {
     const headers = { authorization: `Bearer ${pageToken(key)}` };

@@ -1,4 +1,4 @@
-/** Directories of a rig's servers, mounted by the client of this checkout. */
+/** Manages FUSE mounts of an uploaded directory for a test, using the real client. */
 import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import type { Ended } from "./process.ts";
@@ -10,14 +10,14 @@ export class Mounts {
   readonly #servers: readonly number[];
   readonly #begun = new Set<string>();
 
-  /** @param path  uploaded directory */
+  /** @param path The virtual path of the uploaded directory to mount. */
   constructor(rig: Rig, path: string, servers: readonly number[]) {
     this.#rig = rig;
     this.#path = path;
     this.#servers = servers;
   }
 
-  /** Where a mount is, or something in it. */
+  /** Returns the path of the named mount point, or of a file inside it. */
   at(name: string, path = ""): string {
     return this.#rig.path(`${name}${path}`);
   }
@@ -30,7 +30,7 @@ export class Mounts {
     if (status !== 0) throw new Error(`mount ended with ${status}: ${stderr}`);
   }
 
-  /** `commit`, `discard` or `end`. */
+  /** Runs the subcommand `mount commit`, `mount discard` or `mount end` on an existing mount. */
   later(verb: string, name: string, ...options: readonly string[]): Promise<Ended> {
     return this.#rig.client(["mount", verb, ...options, this.at(name)]);
   }
@@ -44,14 +44,14 @@ export class Mounts {
     return rows.filter(({ type }) => type === "mount");
   }
 
-  /** Of the process that has a mount. */
+  /** Returns the PID of the process that serves the mount. */
   async pidOf(name: string): Promise<number> {
     const row = (await this.listed()).find(({ directory }) => directory === this.at(name));
     const record = JSON.parse(readFileSync(`${String(row?.["folder"])}/mount.json`, "utf8")) as Row;
     return Number(record["pid"]);
   }
 
-  /** Takes away what a failed test has left. */
+  /** Unmounts any mounts that a failed test has left behind. */
   close(): void {
     for (const name of this.#begun) if (this.isMounted(name)) execFileSync("umount", ["-l", this.at(name)]);
   }

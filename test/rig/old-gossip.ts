@@ -1,4 +1,4 @@
-/** The gossip of the stand-in for 0.6.12: periodic reports, and the rule by which it gives up a download. */
+/** The gossip of the fake 0.6.12 server: periodic reports, and the rule by which it aborts a download. */
 import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import type { Digest, ImageId, MachineId, VPath } from "../../kernel/ids.ts";
@@ -46,7 +46,10 @@ export class OldGossip {
     for (const peer of this.#peers) this.#send(peer, message);
   }
 
-  /** Every peer must report the image as stalled without a client, or as deleted. A missing report counts as a possible source. */
+  /**
+   * Returns true if every peer reports the image as deleted, or as stalled with no client attached. A peer without a
+   * report counts as a possible source.
+   */
   isClusterStalled(path: VPath, image: ImageId): boolean {
     return this.#peers.every((peer) => {
       const report = this.#reports.get(peer);

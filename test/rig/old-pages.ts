@@ -1,4 +1,4 @@
-/** Pages that a real server of 0.6.12 has answered, for every test that plays one. */
+/** Status pages recorded from a real 0.6.12 server, for tests that imitate such a server. */
 import { readFileSync } from "node:fs";
 
 type Recorded = { readonly status: number; readonly body: unknown };
@@ -10,15 +10,15 @@ const { pages } = JSON.parse(readFileSync(new URL("../vectors/pages.json", impor
 type Members = Readonly<Record<string, unknown>>;
 
 /**
- * @param own  members that another server of 0.6.12 has instead, such as its machine id
- * @returns null where the server has no such page
+ * Returns the recorded page at `path`, or null if 0.6.12 has no such page.
+ * @param own Fields to override, such as the machine ID.
  */
 export function oldPage(path: string, own: Members = {}): Members | null {
   const page = pages[path];
   return page?.status === 200 ? { ...(page.body as Members), ...own } : null;
 }
 
-/** The page by which such a server is told apart from ours. */
+/** Returns the recorded `/status/` page, by which peers and clients recognise a 0.6.12 server. */
 export function oldStatus(own: Members = {}): Members {
   return { ...oldPage("/status/", own) };
 }

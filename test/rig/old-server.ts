@@ -1,9 +1,11 @@
 /**
- * A stand-in for a 0.6.12 server: its recorded pages, no features, and its way of storing an upload. It requests each file that the
- * previous version does not have at the same path, and reads blocks of a path from the new version as soon as that is uploaded.
+ * A fake 0.6.12 server for compatibility tests. It serves recorded status pages, supports no protocol extensions, and
+ * stores uploads as 0.6.12 does: it requests every file that the previous version does not have at the same path, and
+ * serves a path's blocks from the new version as soon as its upload is accepted.
  *
- * With peers it also gossips and reconciles as 0.6.12 does: it cannot cancel a download, compares each digest only once, and gives a
- * download up only when the whole cluster reports the image as stalled or deleted. It does not verify signatures.
+ * If it has peers, it also gossips and reconciles as 0.6.12 does: it cannot cancel a download, compares each digest
+ * only once, and aborts a download only when the whole cluster reports the image as stalled or deleted. It does not
+ * verify signatures.
  */
 import { createServer } from "node:http";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -23,16 +25,16 @@ import { BASE, OldGossip } from "./old-gossip.ts";
 import { oldPage, oldStatus } from "./old-pages.ts";
 
 type Upload = Extract<Request, { type: "AppendDir" | "ReplaceDir" }>;
-/** By their paths in the image. */
+/** File contents, keyed by their path within the image. */
 type Files = Map<ByteString, Uint8Array>;
-/** `signatures` are sorted by time. */
+/** A version of an image. Its signatures are sorted by timestamp. */
 type Version = { readonly image: ImageId; readonly signatures: Signature[]; readonly files: Files };
 type Stored = Version & { readonly index: PackedIndex; readonly text: Uint8Array };
 type Download = Version & { readonly path: VPath; client: Ask | null; stalled: boolean; lastBlockAt: number };
 type Ask = (request: Request) => Promise<Response>;
 type Step = "blocks" | "commit";
 
-/** `patienceMs` is the time without a block before a download may be given up: 120 s in the real program. */
+/** `patienceMs` is how long a download must go without a block before it may be aborted. The real 0.6.12 uses 120 s. */
 export type OldCluster = { readonly peers: readonly string[]; readonly patienceMs: number };
 
 const MACHINE = oldStatus()["machine_id"] as MachineId;
@@ -40,19 +42,22 @@ const RETRY_MS = 100;
 const CLOSED: Response = { type: "Error", text: "connection closed" };
 
 export class OldServer {
-  /** It had to ask for a block of a file whose name is not UTF-8: the real one ends there. */
+  /** Set when a download needed a block of a file whose name is not UTF-8, which crashes the real 0.6.12. */
   hasCrashed = false;
-  /** Reasons of the uploads that it rejected, including those of its own reconciliation. */
+  /** The reason codes of all rejected uploads, including those started by its own reconciliation. */
   readonly rejections: string[] = [];
   /** The step at which downloads wait until a test clears this field. */
   holdAt: Step | null = null;
-  /** Whether a download is waiting there. */
+  /** True while a download is waiting at the `holdAt` step. */
   isHeld = false;
   readonly #stored = new Map<VPath, Stored>();
   readonly #downloads = new Map<VPath, Download>();
   readonly #aborted = new Map<VPath, ImageId>();
-  /** Digests that it has had or compared. The real program forgets them after five minutes, which no test waits for. */
-  readonly #contained = new Set<Digest>();
+  /**
+   * Digests that this server has had or already compared. The real 0.6.12 forgets them after five minutes, which no
+   * test waits for.
+   */
+  readonly #reconciled = new Set<Digest>();
   readonly #watchers = new Map<WebSocket, Set<VPath>>();
   readonly #dialled = new Map<string, { readonly socket: WebSocket; readonly ask: Ask }>();
   readonly #port: number;
@@ -95,7 +100,7 @@ export class OldServer {
     this.#http.close();
   }
 
-  /** Files with their content; a star marks those that can be run. */
+  /** Returns the stored image's files and their contents. The names of executable files end in `*`. */
   tree(path: string): Readonly<Record<string, string>> {
     const { index, files } = this.#stored.get(path as VPath) ?? { index: null, files: new Map() as Files };
     return Object.fromEntries(
@@ -106,7 +111,7 @@ export class OldServer {
     );
   }
 
-  /** A running download hides the stored version. */
+  /** Builds the listing. A download in progress takes precedence over the stored version of its path. */
   #listing(): Listing {
     return [...new Map<VPath, Version>([...this.#stored, ...this.#downloads])]
       .map(([path, { image, signatures }]) => [nameOf(path), { image, signatures }] as const)
@@ -115,7 +120,7 @@ export class OldServer {
 
   #report(): BaseDirs {
     const digest = digestOfListing(this.#listing());
-    this.#contained.add(digest);
+    this.#reconciled.add(digest);
     const progress = [...this.#downloads].map(
       ([path, { image, client, stalled }]) =>
         [path, { image, mask: MASK_INDEX, source: client !== null, stalled }] as const,
@@ -151,7 +156,7 @@ export class OldServer {
     return url === "/peers/" || url.startsWith("/cluster/") ? {} : oldPage(url);
   }
 
-  /** Answers the requests of a connection, and returns the function that sends requests on it. */
+  /** Serves requests on a connection, and returns a function that sends requests over it. */
   #serve(socket: WebSocket): Ask {
     const pending = new Map<number, (response: Response) => void>();
     const opened = new Promise((done) => {
@@ -185,7 +190,7 @@ export class OldServer {
         return void (hasPublished ||= message.notification.type === "PublishImage");
       const { id, request } = message;
       if (request.type !== "AppendDir" && request.type !== "ReplaceDir")
-        return send(socket, { kind: "response", id, response: this.#answer(request) });
+        return send(socket, { kind: "response", id, response: this.#respond(request) });
       watched.add(request.path);
       const reason = this.#upload(request, hasPublished ? ask : null);
       const hosts = new Map(this.#gossip?.machines);
@@ -198,7 +203,7 @@ export class OldServer {
     return ask;
   }
 
-  #askPeer(peer: string, request: Request): Promise<Response> {
+  #requestFromPeer(peer: string, request: Request): Promise<Response> {
     let link = this.#dialled.get(peer);
     if (link === undefined || link.socket.readyState > WebSocket.OPEN) {
       const socket = new WebSocket(`ws://${peer}:${this.#port}/`);
@@ -208,7 +213,7 @@ export class OldServer {
     return link.ask(request);
   }
 
-  #answer(request: Exclude<Request, Upload>): Response {
+  #respond(request: Exclude<Request, Upload>): Response {
     if (request.type === "GetIndexAt")
       return { type: "GetIndexAt", data: this.#stored.get(request.path)?.text ?? null, hosts: new Map() };
     if (request.type === "GetBaseDir") {
@@ -223,13 +228,15 @@ export class OldServer {
       : { type: "GetBlock", data: bytes.slice(offset, offset + BLOCK_BYTES) };
   }
 
-  /** A version that is rejected here is not tried again: the digest counts as compared. */
+  /**
+   * Pulls newer versions from a peer. A rejected version is not retried, because its digest is recorded as compared.
+   */
   async #reconcile(peer: string, digest: Digest): Promise<void> {
-    if (this.#contained.has(digest)) return;
-    this.#contained.add(digest);
-    const got = await this.#askPeer(peer, { type: "GetBaseDir", path: BASE });
+    if (this.#reconciled.has(digest)) return;
+    this.#reconciled.add(digest);
+    const got = await this.#requestFromPeer(peer, { type: "GetBaseDir", path: BASE });
     if (got.type !== "GetBaseDir" || digestOfListing(got.listing) !== digest)
-      return void this.#contained.delete(digest);
+      return void this.#reconciled.delete(digest);
     const own = new Map(this.#listing());
     for (const [name, { image, signatures }] of got.listing) {
       const [first] = signatures;
@@ -246,7 +253,7 @@ export class OldServer {
     }
   }
 
-  /** Returns the reason for a rejection, or null. Timestamps are not compared. */
+  /** Handles an upload, and returns the rejection reason or null if it is accepted. Timestamps are not compared. */
   #upload(upload: Upload, client: Ask | null): string | null {
     const { path, image, timestamp } = upload;
     const running = this.#downloads.get(path);
@@ -292,7 +299,7 @@ export class OldServer {
     const text = await this.#fetch(download, { type: "GetIndex", image, hint: path });
     if (text === null) return;
     const index = await indexOfText(text);
-    await this.#reach("blocks");
+    await this.#waitIfHeld("blocks");
     const requested = before === undefined ? null : requestedOf(index, before.index);
     for (let entry = 0; entry < index.entryCount; entry++) {
       if (sizeOf(index, entry) === 0) continue;
@@ -302,7 +309,7 @@ export class OldServer {
       if (bytes === null) return;
       files.set(file, bytes);
     }
-    await this.#reach("commit");
+    await this.#waitIfHeld("commit");
     if (this.#isClosed) return;
     this.#downloads.delete(path);
     this.#stored.set(path, { image, signatures, index, text, files });
@@ -310,7 +317,7 @@ export class OldServer {
     this.#gossip?.broadcast({ type: "Complete", path, image });
   }
 
-  async #reach(step: Step): Promise<void> {
+  async #waitIfHeld(step: Step): Promise<void> {
     while ((this.isHeld = this.holdAt === step && !this.#isClosed)) await sleep(RETRY_MS);
   }
 
@@ -330,16 +337,16 @@ export class OldServer {
     return Buffer.concat(parts);
   }
 
-  /** Tries the client and every peer until one of them answers. Null once the download is given up. */
+  /** Requests data from the client and each peer until one provides it. Returns null if the download is aborted. */
   async #fetch(download: Download, request: Request): Promise<Uint8Array | null> {
     const { path, image } = download;
     const { peers, patienceMs } = this.#cluster;
-    await sleep(0); // the response to the upload goes first
+    await sleep(0); // Yield, so that the response to the upload is sent first.
     while (!this.#isClosed) {
       const sources = peers.map(
         (peer): Ask =>
           (each) =>
-            this.#askPeer(peer, each),
+            this.#requestFromPeer(peer, each),
       );
       for (const ask of download.client === null ? sources : [download.client, ...sources]) {
         const got = await ask(request);
@@ -366,7 +373,10 @@ export class OldServer {
   }
 }
 
-/** For an upload to a path that has, or is downloading, another image. */
+/**
+ * Returns the rejection reason for an upload to a path that has, or is downloading, a different image. Returns null to
+ * accept it.
+ */
 function rejectionOf(upload: Upload, present: ImageId, isDownloading: boolean): string | null {
   if (upload.type === "ReplaceDir" && (upload.oldImage ?? present) !== present)
     return "replace_doesnt_match_index";

@@ -1,28 +1,31 @@
-/** Where real servers listen: on addresses of the loopback network, or in network namespaces that are made for them. */
+/** Networks for real test servers: either loopback addresses, or one network namespace per server. */
 import { execFileSync, spawn, spawnSync } from "node:child_process";
 import { readdirSync } from "node:fs";
 import { createServer } from "node:net";
 
 export type Place = {
   readonly port: number;
-  /** Servers from 1; what the suite plays itself from `HAND`. */
+  /** Returns a node's IP address. Servers are numbered from 1, and hosts that the test itself plays from `HAND`. */
   addressOf(node: number): string;
-  /** What a server's command runs under. */
+  /** Returns the command prefix that runs a process in the node's network namespace, if it has one. */
   under(node: number): readonly string[];
   close(): void;
 };
 
-/** The first of the addresses from which the suite speaks by itself. */
+/** The first node number that is reserved for traffic sent by the test itself. */
 export const HAND = 200;
 const HANDS = 4;
 
-/** @param net  first three numbers of the addresses */
+/**
+ * Creates a test network on loopback addresses.
+ * @param net The first three octets of the addresses.
+ */
 export async function loopback(net: string): Promise<Place> {
   const port = await freePort(`${net}.1`);
   return { port, addressOf: (node) => `${net}.${node}`, under: () => [], close: () => undefined };
 }
 
-/** A port that is free at an address just now. */
+/** Returns a TCP port that is currently free on `host`. */
 export async function freePort(host: string): Promise<number> {
   return new Promise((done, fail) => {
     const server = createServer();
@@ -35,21 +38,21 @@ export async function freePort(host: string): Promise<number> {
 }
 
 const HUB = "CIRUELA_INTEROP_HUB";
-const NAMESPACES = "/run/netns"; // where `ip` keeps their names
-/** Signals by which a person or a system ends a run, and what its status is then. */
+const NAMESPACES = "/run/netns"; // The directory in which `ip netns` keeps named namespaces.
+/** The signals that interrupt a test run, and the exit status for each. */
 export const EXIT_OF = { SIGHUP: 129, SIGINT: 130, SIGTERM: 143 } as const;
 const PORT = 24_783;
 
-/** Whether this process is already inside the namespace of its run. */
+/** Returns true if this process is already running inside the hub namespace that `runInHub` creates. */
 export function isInHub(): boolean {
   return process.env[HUB] !== undefined;
 }
 
 /**
- * Runs this same program once more inside a network namespace, which then holds the bridges; its status, or why not.
- * However that ends, no namespace of its own is left.
- *
- * @param what  for people: what it is that wants namespaces
+ * Re-executes this program inside a new "hub" network namespace, which will hold the bridges. Returns its exit status,
+ * or an error message if the namespace cannot be created. All namespaces of the run are deleted afterwards, however it
+ * ends.
+ * @param what The name of the caller, for error messages.
  */
 export async function runInHub(what: string): Promise<number | string> {
   const hub = `ciruela-${process.pid}`;
@@ -72,12 +75,12 @@ export async function runInHub(what: string): Promise<number | string> {
   }
 }
 
-/** As a shell has it. */
+/** Returns the exit status that a shell reports for a process killed by `signal`. */
 function exitOf(signal: NodeJS.Signals | null): number {
   return Object.entries(EXIT_OF).find(([name]) => name === signal)?.[1] ?? 1;
 }
 
-/** A bridge a row in this namespace, and behind it one namespace a server. */
+/** Creates bridge number `row` in the current namespace, and one network namespace per server attached to it. */
 export function namespacePlace(row: number, servers: number): Place {
   const hub = process.env[HUB] ?? "";
   const bridge = `row${row}`;

@@ -1,4 +1,4 @@
-/** Programs that tests start, and the wait for what these do in their own time. */
+/** Starts child processes for tests, collects their output, and polls for conditions. */
 import { type ChildProcess, spawn } from "node:child_process";
 
 const WAIT_MS = 20_000;
@@ -8,26 +8,26 @@ export type Ended = { readonly status: number | null; readonly stdout: string; r
 export type Environment = Readonly<Record<string, string | undefined>>;
 
 export type StartOptions = {
-  /** All of it; by default that of the tests. */
+  /** The child's complete environment. Defaults to that of the test process. */
   readonly env?: Environment;
   readonly cwd?: string;
   /**
-   * In a process group of its own: signals reach what the command has started, and a Ctrl-C at a terminal does not. A
-   * test that sets it calls `killAll` at the end.
+   * Starts the child in its own process group, so that signals also reach its descendants and Ctrl-C in the terminal
+   * does not. A test that sets this option must call `killAll` at the end.
    */
   readonly group?: boolean;
 };
 
 export type Running = {
   readonly pid: number;
-  /** What it has written so far to both streams. */
+  /** Returns the combined stdout and stderr so far. */
   log(): string;
-  /** Null while it runs; the signal's name if a signal ended it. */
+  /** Returns the exit status, the name of the terminating signal, or null while the process is running. */
   end(): number | string | null;
-  /** With all that it has written. */
+  /** Resolves with the exit status and the complete output when the process exits. */
   readonly ended: Promise<Ended>;
   signal(signal: NodeJS.Signals): void;
-  /** Returns its exit status; null for a signal that it did not handle. */
+  /** Sends the signal and waits for the exit. Returns the exit status, or null if the signal killed the process. */
   stop(signal: NodeJS.Signals): Promise<number | null>;
 };
 
@@ -46,7 +46,7 @@ export function start(words: readonly string[], options: StartOptions = {}): Run
     try {
       process.kill(-child.pid, name);
     } catch {
-      // The group has ended meanwhile.
+      // The process group has already exited.
     }
   };
   const running: Running = {
@@ -68,19 +68,19 @@ export function start(words: readonly string[], options: StartOptions = {}): Run
   return running;
 }
 
-/** Waits until a server of this checkout listens; false if it has ended before. */
+/** Waits until the server logs that it is listening. Returns false if it exits first. */
 export async function listens(server: Running, msMax: number): Promise<boolean> {
   const said = (): boolean => server.end() !== null || server.log().includes('"listening"');
   await until("the server listens or ends", said, msMax);
   return server.end() === null;
 }
 
-/** Ends what was started in groups of its own and still runs. */
+/** Kills every process group that was started with `group` and is still running. */
 export function killAll(): void {
   for (const each of groups) each.signal("SIGKILL");
 }
 
-/** A command that cannot be started ends without a status. */
+/** Collects a child's output until it exits. The status is null if the command could not be started. */
 export function endOf(child: ChildProcess): Promise<Ended> {
   let stdout = "";
   let stderr = "";
@@ -92,6 +92,7 @@ export function endOf(child: ChildProcess): Promise<Ended> {
   });
 }
 
+/** Polls `holds` until it returns true, and throws an error that mentions `what` on timeout. */
 export async function until(
   what: string,
   holds: () => boolean | Promise<boolean>,

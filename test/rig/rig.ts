@@ -1,4 +1,4 @@
-/** Servers and clients of this checkout on loopback addresses. */
+/** End-to-end test harness that runs real servers and clients, built from this checkout, on loopback addresses. */
 import { type ChildProcess, spawn } from "node:child_process";
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -14,14 +14,17 @@ export type Row = Readonly<Record<string, unknown>>;
 export type ClientOptions = {
   readonly environment?: Environment;
   readonly stdin?: "ignore" | "pipe";
-  /** In a session of its own, which has no terminal. */
+  /** Starts the client in a new session, without a controlling terminal. */
   readonly detached?: boolean;
 };
 
 export class Rig extends Servers {
   #scripts = 0;
 
-  /** @param net  first three numbers of the servers' addresses, of this test file alone (`test/tidy.test.ts`) */
+  /**
+   * @param net The first three octets of the servers' addresses. Each test file needs its own, which
+   *   `test/tidy.test.ts` checks.
+   */
   static async create(net: string): Promise<Rig> {
     return new Rig(await loopback(net));
   }
@@ -33,7 +36,7 @@ export class Rig extends Servers {
     return this.key.publicLine;
   }
 
-  /** Writes the files of a server: `/site` with one level, and the directories that are named. */
+  /** Writes a server's configuration: a one-level `/site` directory, plus the given `directories`. */
   configure(
     server: number,
     peers: readonly number[],
@@ -42,20 +45,20 @@ export class Rig extends Servers {
     this.writeFiles(server, peers, { site: {}, ...directories });
   }
 
-  /** The command of a configured server. */
+  /** Returns the command line that starts a configured server. */
   commandOf(server: number): readonly string[] {
     const [config, db, host] = [this.configOf(server), this.dbOf(server), this.addressOf(server)];
     return serverCommand({ config, db, host, port: this.port, number: server });
   }
 
-  /** Starts a configured server and waits until it answers. */
+  /** Starts a configured server and waits until it responds. */
   start(server: number, ...more: readonly string[]): Promise<void> {
     return this.startUnder([], server, ...more);
   }
 
-  /** The same under a command that runs it, such as strace. */
+  /** Starts a configured server under a wrapper command such as strace, and waits until it responds. */
   startUnder(under: readonly string[], server: number, ...more: readonly string[]): Promise<void> {
-    const soon = ["--keep-replaced", "2s"]; // tests wait until nothing is left over
+    const soon = ["--keep-replaced", "2s"]; // Use a short delay, because tests wait for replaced trees to be deleted.
     return this.run(server, [...under, ...this.commandOf(server), ...soon, ...more]);
   }
 
@@ -65,12 +68,12 @@ export class Rig extends Servers {
     await Promise.all(numbers.map((each) => this.start(each)));
   }
 
-  /** Words of a command that signs with the key of this rig. */
+  /** Returns the arguments for a client command that signs with the rig's upload key. */
   signed(command: string, ...more: readonly string[]): readonly string[] {
     return [command, "-i", this.keyFile, ...more];
   }
 
-  /** Starts the client for the servers' port. */
+  /** Spawns the client with `--port` set to the servers' port. */
   spawnClient(words: readonly string[], options: ClientOptions = {}): ChildProcess {
     const { environment = {}, stdin = "ignore", detached = false } = options;
     return spawn(process.execPath, this.#clientWords(words), {
@@ -80,7 +83,9 @@ export class Rig extends Servers {
     });
   }
 
-  /** Each run also checks that `--help` of the command lists the status with which it ended. */
+  /**
+   * Runs the client to completion, and also checks that its exit status is one that the command's `--help` documents.
+   */
   async client(words: readonly string[], environment: Environment = {}): Promise<Ended> {
     const ended = await endOf(this.spawnClient(words, { environment }));
     const name = commandIn(words);
@@ -92,7 +97,7 @@ export class Rig extends Servers {
     return ended;
   }
 
-  /** Starts the client at a terminal of its own, which is its stdout. */
+  /** Spawns the client with its stdout attached to a pseudo-terminal. */
   spawnAtTerminal(words: readonly string[], environment: Environment = {}): ChildProcess {
     return spawn("script", ["-qec", this.commandLine(words), "/dev/null"], {
       stdio: ["pipe", "pipe", "inherit"],
@@ -100,19 +105,22 @@ export class Rig extends Servers {
     });
   }
 
-  /** The client as a shell runs it. */
+  /** Returns the client's command line, quoted for a shell. */
   commandLine(words: readonly string[]): string {
     return [process.execPath, ...this.#clientWords(words)].map(shellWord).join(" ");
   }
 
-  /** Of a client: it has only the keys that it is given, and its temporary files are in the rig's folder. */
+  /**
+   * Returns an isolated client environment: `HOME` and `TMPDIR` are inside the rig's directory, so the user's own keys
+   * are not found.
+   */
   environment(more: Environment = {}): Environment {
     const own = { HOME: this.path("home"), TMPDIR: this.path("tmp") };
     mkdirSync(own.TMPDIR, { recursive: true });
     return { PATH: process.env["PATH"], ...own, ...more };
   }
 
-  /** A program that is a shell script. */
+  /** Writes an executable shell script and returns its path. */
   script(text: string): string {
     const file = this.path(`script-${this.#scripts++}`);
     writeFileSync(file, `#!/bin/sh\n${text}\n`, { mode: 0o755 });
@@ -127,7 +135,7 @@ export class Rig extends Servers {
     return this.client(this.signed("sync", ...args));
   }
 
-  /** Payload bytes that a server has moved, by its status page. */
+  /** Returns one of the payload byte counters from a server's status page. */
   async bytesOf(server: number, what: "fetched" | "reused" | "linked" | "served"): Promise<number> {
     const { transfer } = (await this.page(server)) as {
       transfer: Record<string, { bytes: number }>;
@@ -136,7 +144,7 @@ export class Rig extends Servers {
   }
 }
 
-/** The output of `--json`: one object a line. */
+/** Parses `--json` output, which has one JSON object per line. */
 export function rowsOf({ stdout }: Pick<Ended, "stdout">): readonly Row[] {
   if (!stdout.endsWith("\n")) throw new Error(`no whole lines: ${stdout}`);
   return stdout
@@ -145,14 +153,14 @@ export function rowsOf({ stdout }: Pick<Ended, "stdout">): readonly Row[] {
     .map((line) => JSON.parse(line) as Row);
 }
 
-/** The last of these rows. */
+/** Returns the final `result` object of `--json` output. */
 export function resultOf(ended: Pick<Ended, "stdout">): Row {
   const last = rowsOf(ended).at(-1);
   if (last?.["type"] !== "result") throw new Error(`no result: ${ended.stdout}`);
   return last;
 }
 
-/** Writes files of a tree, with the directories that they are in. */
+/** Writes `files` under the directory `tree`, creating parent directories as needed. */
 export function plant(tree: string, files: Readonly<Record<string, string>>): string {
   for (const [name, content] of Object.entries(files)) {
     const path = join(tree, name);
@@ -162,7 +170,10 @@ export function plant(tree: string, files: Readonly<Record<string, string>>): st
   return tree;
 }
 
-/** From the manual page, which has those of `--help`: to load the command would cost each test file a second. */
+/**
+ * Reads a command's documented exit statuses from its man page. Loading the command for its `--help` would cost each
+ * test file a second.
+ */
 function statusesOf(name?: string): readonly number[] {
   const page = new URL(
     `../../packaging/man/ciruela${name === undefined ? "" : `-${name}`}.1`,

@@ -1,4 +1,4 @@
-/** What a real server is started with: configuration files, and the command of the server of this checkout. */
+/** Writes configuration files for a real test server, and builds its command line. */
 import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { PROGRAMS } from "../adapters/built.ts";
@@ -6,24 +6,27 @@ import { PROGRAMS } from "../adapters/built.ts";
 export const CLIENT = join(PROGRAMS, "cli/main.js");
 export const SERVER = join(PROGRAMS, "daemon/main.js");
 
-/** Of one `configs/NAME.yaml`. */
+/** The settings of one `configs/NAME.yaml` file. */
 export type DirectoryOptions = {
   readonly appendOnly?: boolean;
   readonly levels?: number;
-  /** Further lines of YAML. */
+  /** Additional lines of YAML to append. */
   readonly more?: string;
 };
 
 export type Config = {
-  /** Public keys, a line each. */
+  /** Public keys for `master.key`, one line each. */
   readonly masterKeys: readonly string[];
   readonly namedKeys?: Readonly<Record<string, readonly string[]>>;
-  /** Addresses. */
+  /** The peer addresses for `peers.txt`. */
   readonly peers: readonly string[];
   readonly directories: Readonly<Record<string, DirectoryOptions & { readonly directory: string }>>;
 };
 
-/** Writes a configuration folder anew, and makes the base directories. */
+/**
+ * Writes a server's configuration directory, replacing any existing directory configurations, and creates the base
+ * directories.
+ */
 export function writeConfig(folder: string, config: Config): void {
   const linesOf = (lines: readonly string[]): string => lines.map((line) => `${line.trim()}\n`).join("");
   rmSync(join(folder, "configs"), { recursive: true, force: true });
@@ -46,7 +49,7 @@ export type Identity = {
   readonly db: string;
   readonly host: string;
   readonly port: number;
-  /** Makes its machine id and its name. */
+  /** The server's number, from which its machine ID and host name are derived. */
   readonly number: number;
 };
 

@@ -1,4 +1,7 @@
-/** Real servers as processes, each by any command, in one folder that goes away with them. */
+/**
+ * Runs real servers as child processes, each with an arbitrary command, in a temporary directory that is deleted on
+ * `close`.
+ */
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -8,29 +11,29 @@ import type { Place } from "./place.ts";
 import { pause, type Running, start, type StartOptions } from "./process.ts";
 import { type Config, type DirectoryOptions, writeConfig } from "./server.ts";
 
-const START_MS_MAX = 55_000; // on a machine with twenty times as much to do as it has processors
-const CRASHED = 70; // exit status after a bug
+const START_MS_MAX = 55_000; // Allows for a machine with a load of twenty times its CPU count.
+const CRASHED = 70; // The server's exit status after an internal error.
 const LOOK_MS = 5;
 const PAGE_MS_MAX = 5_000;
 
 export type Key = {
-  /** File of the private key, as OpenSSH writes it. */
+  /** Path of the private key file, in OpenSSH format. */
   readonly file: string;
-  /** A line of `authorized_keys`. */
+  /** The public key, in `authorized_keys` format. */
   readonly publicLine: string;
   readonly privateText: string;
 };
 
 export class Servers {
   readonly folder: string;
-  /** Of `master.key` on every server. */
+  /** The upload key that every server's `master.key` contains. */
   readonly key: Key;
   protected readonly place: Place;
   readonly #running = new Map<number, Running>();
-  /** Every start of a server. */
+  /** Every process started for each server, including those that have exited. */
   readonly #starts = new Map<number, Running[]>();
 
-  /** @param parent  where its folder is made */
+  /** @param parent The directory in which to create the temporary directory. */
   constructor(place: Place, parent: string = tmpdir()) {
     this.place = place;
     this.folder = mkdtempSync(join(parent, "ciruela-rig-"));
@@ -46,7 +49,7 @@ export class Servers {
   addressOf(server: number): string {
     return this.place.addressOf(server);
   }
-  /** Where a server keeps the images of a base directory. */
+  /** Returns the directory in which a server stores the images of a base directory. */
   rootOf(server: number, key = "site"): string {
     return this.path(`server-${server}`, key);
   }
@@ -64,7 +67,7 @@ export class Servers {
     return { file, publicLine, privateText };
   }
 
-  /** Writes the files of a server. */
+  /** Writes a server's configuration files and creates its database directory. */
   writeFiles(
     server: number,
     peers: readonly number[],
@@ -82,7 +85,7 @@ export class Servers {
     });
   }
 
-  /** Starts a server by a command, and waits until it answers. */
+  /** Starts a server with the given command, and waits until its status page responds. */
   async run(
     server: number,
     command: readonly string[],
@@ -102,19 +105,19 @@ export class Servers {
     }
   }
 
-  /** Ends a server, and returns its exit status; null for a signal that it did not handle. */
+  /** Stops a server. Returns its exit status, or null if the signal killed it. */
   async stop(server: number, signal: NodeJS.Signals = "SIGTERM"): Promise<number | null> {
     const running = this.#runningOf(server);
     this.#running.delete(server);
     return running.stop(signal);
   }
 
-  /** Servers that were started and not stopped. */
+  /** The numbers of the servers that have been started and not stopped. */
   get started(): readonly number[] {
     return [...this.#running.keys()];
   }
 
-  /** Fails if a server that should run has ended. */
+  /** Throws if a server that should be running has exited. */
   alive(): void {
     for (const [server, running] of this.#running) {
       const end = running.end();
@@ -126,12 +129,12 @@ export class Servers {
     return this.#runningOf(server).pid;
   }
 
-  /** All that a server has written since its first start. */
+  /** Returns a server's log output across all of its restarts. */
   logOf(server: number): string {
     return (this.#starts.get(server) ?? []).map((each) => each.log()).join("");
   }
 
-  /** A page of JSON, which must be there. */
+  /** Fetches and parses a JSON status page. Throws unless the HTTP status is 200. */
   async page(server: number, path = "/status/"): Promise<unknown> {
     const { status, body } = await this.answer(server, path);
     if (status !== 200) this.fail(`page ${path} of server ${server}: status ${status}`);
@@ -142,7 +145,10 @@ export class Servers {
     }
   }
 
-  /** Any answer to a request for a page. On a busy machine a server may need a second request. */
+  /**
+   * Fetches a page and returns the response whatever its status. Retries once, because a request can fail on a busy
+   * machine.
+   */
   async answer(server: number, path: string): Promise<Answer> {
     try {
       return await this.#get(server, path).catch(() => this.#get(server, path));
@@ -151,7 +157,10 @@ export class Servers {
     }
   }
 
-  /** Fails with the log of a server that has crashed unnoticed: a test only sees that others wait for it. */
+  /**
+   * Kills the servers and deletes their files. Throws with the log of any crashed server, since the test itself would
+   * only see a timeout.
+   */
   async close(): Promise<void> {
     const crashed = [...this.#running].find(([, running]) => running.end() === CRASHED);
     await Promise.all(this.started.map((each) => this.stop(each, "SIGKILL")));
@@ -180,7 +189,7 @@ export class Servers {
       headers: { connection: "close" },
     });
     const type = response.headers.get("content-type") ?? "";
-    // It speaks TLS alone.
+    // Status 426 means that the server requires TLS.
     if (response.status === 426) return securePage(this.addressOf(server), this.port, path);
     return { status: response.status, body: await response.text(), type };
   }

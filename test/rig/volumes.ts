@@ -1,4 +1,4 @@
-/** Real mounts for tests. They need CAP_SYS_ADMIN, so tests that use them are skipped for other users. */
+/** Bind mounts and tmpfs mounts for tests. They need CAP_SYS_ADMIN, so tests that use them are skipped without it. */
 import { execFileSync, spawnSync } from "node:child_process";
 import { mkdtempSync, rmdirSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -22,7 +22,10 @@ export function mountTmpfs(target: string): void {
   execFileSync("mount", ["-t", "tmpfs", "volume", target]);
 }
 
-/** Unmounts everything below a directory, wherever the mounts have been moved since. Returns how many there were. */
+/**
+ * Unmounts everything under a directory, including mounts that have been moved by a rename. Returns the number of
+ * mounts.
+ */
 export function unmountBelow(directory: string): number {
   const table = execFileSync("findmnt", ["--list", "--json", "--output", "TARGET"], { encoding: "utf8" });
   const { filesystems } = JSON.parse(table) as { filesystems: { target: string }[] };

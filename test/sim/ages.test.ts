@@ -1,4 +1,4 @@
-/** When the age of an image is certain for a server. */
+/** Tests when the oracle can be certain of the age that a server attributes to an image. */
 import { expect, test } from "vitest";
 import { type Ages, createAges } from "../../sim/oracle/ages.ts";
 import { createLedger } from "../../sim/oracle/ledger.ts";
@@ -20,16 +20,16 @@ function signedAt(...timestamps: readonly number[]): {
   return { ages: createAges(ledger), sign };
 }
 
-test("an image that is signed again keeps the age of its first signature", () => {
+test("an image keeps the age of its first signature when it is signed again or repaired", () => {
   const { ages, sign } = signedAt(1_000);
   ages.committed("n1", PATH, "aa", 5);
   sign(9_000);
   expect(ages.firstAt("n1", PATH, "aa", 6)).toBe(1_000);
-  ages.committed("n1", PATH, "aa", 10); // repaired
+  ages.committed("n1", PATH, "aa", 10); // A repair commits the same image again.
   expect(ages.firstAt("n1", PATH, "aa", 6)).toBe(1_000);
 });
 
-test("no age is certain before the commit, after a start, or where an older signature may be unknown", () => {
+test("an image's age is uncertain before its commit, after a restart, or if the server may have missed an older signature", () => {
   const { ages, sign } = signedAt(1_000);
   ages.committed("n1", PATH, "aa", 5);
   expect(ages.firstAt("n1", PATH, "aa", 4)).toBeNull();

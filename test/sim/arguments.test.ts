@@ -1,3 +1,4 @@
+/** Tests the parsing of the simulator's command line. */
 import { expect, test } from "vitest";
 import { COMMANDS, parseArguments } from "../../sim/cli/commands.ts";
 
@@ -73,20 +74,20 @@ test.each([
   ["property --runs 9 --first 2", "property", { ...COMMON, runs: 9, first: 2 }],
   ["merge a b --out c", "merge", { words: ["a", "b"], out: "c" }],
   ["mutants x --seeds 9", "mutants", { jobs: null, words: ["x"], seeds: 9 }],
-])("%s is a command", (text, name, asked) => {
+])("parses the simulator command line `%s`", (text, name, asked) => {
   expect(parseArguments(text.split(" "))).toMatchObject({ kind: "command", name, asked });
 });
 
-test("nothing at all is the demonstration", () => {
+test("runs the demo when there are no arguments", () => {
   expect(parseArguments([])).toMatchObject({ kind: "command", name: "demo", asked: { jobs: null } });
 });
 
-test("a mutant, a number of processes and no smaller script can be asked for", () => {
+test("parses --mutant, --jobs and --no-shrink", () => {
   const parsed = parseArguments("--seed 1 --mutant winner_reversed --jobs 2 --no-shrink".split(" "));
   expect(parsed).toMatchObject({ asked: { mutant: "winner_reversed", jobs: 2, shrink: false } });
 });
 
-test("help is asked for wherever it stands", () => {
+test("shows the general or per-command help wherever --help appears", () => {
   const all = parseArguments(["--seed", "1", "--help"]);
   for (const [name, { summary, usage }] of COMMANDS) {
     const row = `\n  ${name.padEnd(8)}  ${summary}\n`;
@@ -145,7 +146,7 @@ test.each([
   "property --runs 0",
   "--sed 1",
   "42",
-])("`%s` is a wrong command line, in words", (text) => {
+])("rejects the invalid command line `%s` with an explanation", (text) => {
   const parsed = parseArguments(text.split(" ").filter((word) => word !== ""));
   expect(parsed).toMatchObject({ kind: "wrong", what: expect.stringMatching(/\w+ .*\w+/) as string });
 });

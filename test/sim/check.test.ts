@@ -1,3 +1,4 @@
+/** Tests `check`, which runs one script and reports invariant violations and nondeterminism. */
 import { expect, test } from "vitest";
 import { kernelCast } from "../../sim/run/cast.ts";
 import { check, type CheckOptions } from "../../sim/check/check.ts";
@@ -25,7 +26,7 @@ at 3s resume n3
 at 4s upload c2 /site/current #8 files=5 to n2
 `);
 
-test("a run that is all well says what it was about", () => {
+test("a passing run reports its trace event counts and a digest that depends on the seed", () => {
   const finding = check(SCRIPT, kernelCast, OPTIONS);
   expect(finding.trouble).toBeNull();
   expect(finding.marks).toMatchObject({ recovered: 3, signing: 2, download_done: 6 });
@@ -33,8 +34,8 @@ test("a run that is all well says what it was about", () => {
   expect(finding.digest).not.toBe(check({ ...SCRIPT, seed: 2 }, kernelCast, OPTIONS).digest);
 });
 
-test("two runs that differ are told from a promise that is broken", () => {
-  let starts = 0; // remembered from one run to the next: what no machine may do
+test("reports nondeterminism when two runs of the same script differ", () => {
+  let starts = 0; // State that leaks between runs, which a real state machine must never have.
   const forgetful: Cast = {
     ...kernelCast,
     node(spec, start) {
@@ -50,7 +51,7 @@ test("two runs that differ are told from a promise that is broken", () => {
   expect(check(SCRIPT, forgetful, { ...OPTIONS, twice: false }).trouble).toBeNull();
 });
 
-test("a run that is not hashed finds the same failure, with its events and its digest", () => {
+test("a run without trace hashing reports the same failure as a hashed run", () => {
   const bad = toyCast("no_gossip");
   const once = { ...OPTIONS, twice: false, shrinkRunsMax: 0 };
   expect(check(SCRIPT, bad, { ...once, hashed: false })).toEqual(check(SCRIPT, bad, once));
@@ -59,7 +60,7 @@ test("a run that is not hashed finds the same failure, with its events and its d
   expect(check(SCRIPT, kernelCast, { ...once, hashed: false })).toEqual({ ...well, digest: "" });
 });
 
-test("a broken promise comes with its place, a smaller script, and how to see it again", () => {
+test("reports an invariant violation with its step, a shrunk script and a replay command", () => {
   const finding = check(SCRIPT, toyCast("no_gossip"), OPTIONS);
   const { trouble } = finding;
   if (trouble?.kind !== "violation") throw new Error("the bug was not found");

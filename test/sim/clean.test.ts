@@ -1,4 +1,4 @@
-/** Auto-clean in a run: what the words of a script mean, seen on the disks of the servers. */
+/** Tests the script settings for auto-clean, by inspecting the disks of the simulated servers after a run. */
 import { expect, test } from "vitest";
 import type { RootName } from "../../kernel/storage/call.ts";
 import { kernelCast } from "../../sim/run/cast.ts";
@@ -38,20 +38,21 @@ function shown({ outcome }: Ran, host: string): string {
   return names.filter((name) => !name.startsWith(".")).join(" ");
 }
 
-test("what the rules do not keep goes at the second look, and not where the rule is not", () => {
+test("removes expired images on the second retention pass, and only on servers with auto-clean enabled", () => {
   const ran = runOf("1,100,4s", "config n3 clean=no");
   expect(["n1", "n2", "n3"].map((host) => shown(ran, host))).toEqual(["v3", "v3", "v1 v2 v3"]);
   expect(new Set(ran.removedAt)).toEqual(new Set([20]));
   expect(runOf("2,100,4s").removedAt).toHaveLength(3);
 });
 
-test("what is recent stays, up to a number", () => {
+test("keeps recent images up to the keep-max limit", () => {
   expect(shown(runOf("1,2,4s"), "n1")).toBe("v3");
   const ran = runOf("1,2,300s", "at 25s upload c4 /site/v4 #4 files=1 bytes=200 to n1");
-  expect(ran.removedAt.filter((at) => at < 30)).toHaveLength(3); // v1, of which there were more than two newer ones
+  // Each server removes v1, because keep-max is 2 and there are two newer images.
+  expect(ran.removedAt.filter((at) => at < 30)).toHaveLength(3);
 });
 
-test("a keep list keeps before the newest do, each server its own, and one that cannot be read keeps all", () => {
+test("applies each server's own keep list before keep-min, and removes nothing if the list is unreadable", () => {
   const ran = runOf(
     "1,100,4s,list",
     "at 5s keep * /site/v1",
@@ -63,7 +64,7 @@ test("a keep list keeps before the newest do, each server its own, and one that 
   expect(runOf("1,100,4s", "at 5s keep n1 none").outcome.idle).toEqual(["at 5s keep n1 none"]);
 });
 
-test("after its clock was set a server removes nothing, and the others do", () => {
+test("a server whose clock has jumped removes nothing, while the other servers do", () => {
   const ran = runOf("1,100,4s", "at 12s clock n1 step=-90s drift=0");
   expect(["n1", "n2"].map((host) => shown(ran, host))).toEqual(["v1 v2 v3", "v3"]);
 });
@@ -71,13 +72,16 @@ test("after its clock was set a server removes nothing, and the others do", () =
 test.each([
   ["rename:1", "cut_between_RM2_RM3"],
   ["rename:2", "cut_between_RM3_RM4"],
-])("a power cut after %s of a removal is seen as %s, and its start ends the removal", (call, sight) => {
-  const ran = runOf("1,100,4s", `when n2 removing call=${call} crash n2 disk=weak`, "at 26s start n2");
-  expect(Object.keys(ran.outcome.sights)).toContain(sight);
-  expect(shown(ran, "n2")).toBe("v3");
-});
+])(
+  "a power cut after %s during a removal is recorded as %s, and recovery completes the removal",
+  (call, sight) => {
+    const ran = runOf("1,100,4s", `when n2 removing call=${call} crash n2 disk=weak`, "at 26s start n2");
+    expect(Object.keys(ran.outcome.sights)).toContain(sight);
+    expect(shown(ran, "n2")).toBe("v3");
+  },
+);
 
-test("the phases of removal and of collection are come to", () => {
+test("faults can be triggered in the removal and garbage collection phases", () => {
   const ran = runOf(
     "1,100,4s",
     "when n1 removing slow n1 factor=3",

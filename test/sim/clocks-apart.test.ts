@@ -1,7 +1,7 @@
 /**
- * Images that come to servers whose clocks are a minute apart, in a directory with `keep-min 2, keep-max 20, keep-recent
- * 1 day` and a keep list: the same stay on all of them, those that the rule of auto-clean names, and the run's oracle judges each
- * removal on the way. `test/system/keep-list.system.ts` does it with a thousand and real servers.
+ * Tests auto-clean on servers whose clocks differ by a minute, with `keep-min: 2`, `keep-max: 20`, `keep-recent: 1 day`
+ * and a keep list. All servers must retain exactly the images that the rules select, and the oracle checks each
+ * removal. `test/system/keep-list.system.ts` runs the same test with a thousand images on real servers.
  */
 import { expect, test } from "vitest";
 import type { RootName } from "../../kernel/storage/call.ts";
@@ -14,20 +14,25 @@ import { runScript } from "../../sim/run/run.ts";
 const crypto = createCrypto(await createFastCrypto());
 const IMAGES = 60;
 const KEEP_MAX = 20;
-const RECENT = 30; // more than keep-max
+const RECENT = 30; // More recent images than keep-max allows.
 const DAY_S = 86_400;
 const ROOT = "/srv/site" as RootName;
 
 type Image = { readonly name: string; readonly age: number; readonly listed: boolean };
 
-/** Ages in seconds, not in the order in which they come; none is nearer to a day than the clocks are to each other. */
+/**
+ * Test images in shuffled order, with ages in seconds. Every age differs from the one-day threshold by more than the
+ * clock skew.
+ */
 const images: readonly Image[] = Array.from({ length: IMAGES }, (_, at) => {
   const rank = (at * 37) % IMAGES;
   const age = rank < RECENT ? 120 + rank * 60 : DAY_S + 600 + (rank - RECENT) * 60;
   return { name: `v${String(at).padStart(4, "0")}`, age, listed: at % 8 === 3 };
 });
 
-test("clocks a minute apart keep the same, and nothing that is listed goes", { timeout: 240_000 }, () => {
+test("servers with a minute of clock skew retain the same images, including every image on the keep list", {
+  timeout: 240_000,
+}, () => {
   const listed = images.filter((each) => each.listed);
   const list = listed.map(({ name }) => `/site/${name}`).join(",");
   const lines = [
@@ -40,7 +45,7 @@ test("clocks a minute apart keep the same, and nothing that is listed goes", { t
       const host = `n${1 + (at % 3)}`;
       return `at ${1_000 + at * 500}ms upload c${at} /site/${name} #${at} files=1 bytes=10 skew=-${age}s to ${host}`;
     }),
-    `at 70s keep * ${list}`, // until then all have been looked at twice
+    `at 70s keep * ${list}`, // Extends the run until retention has examined every image twice.
   ];
   const parsed = parseScript(lines.join("\n"));
   if (!parsed.ok) throw new Error(`line ${parsed.line}: ${parsed.what}`);

@@ -1,4 +1,7 @@
-/** Which damage a server must have found, and when it may not report an image. */
+/**
+ * Tests the checker that decides which corrupted images a server must have detected, and when it must not send a
+ * receipt for them.
+ */
 import { expect, test } from "vitest";
 import type { Effect } from "../../kernel/effect.ts";
 import type { ImageId, VPath } from "../../kernel/ids.ts";
@@ -12,7 +15,7 @@ const PATH = "/site/current";
 const IMAGE = "ab".repeat(32);
 const SITE = { host: "n1", key: "site" } as unknown as Site;
 
-/** A server whose only image was damaged in the tenth microsecond. */
+/** Returns a checker for a server whose only image was corrupted at 10 microseconds. */
 function damaged(): Damage {
   const ledger = createLedger();
   ledger.expect({ id: 1, path: PATH, content: new Map(), key: "known", mode: "replace", old: null });
@@ -37,7 +40,7 @@ function receipt(): readonly Effect[] {
   return [{ kind: "send_frame", conn: 1 as never, bytes, told: false }];
 }
 
-test("damage has to be found by a regular reading, or by the first one after a run that was cut", () => {
+test("corruption must be detected by a periodic scrub, or by the scrub after an unclean shutdown", () => {
   const damage = damaged();
   expect(damage.unfound(SITE, false)).toBeNull();
   expect(damage.unfound(SITE, true)).toBe(PATH);
@@ -47,7 +50,7 @@ test("damage has to be found by a regular reading, or by the first one after a r
   expect(damage.unfound(SITE, true)).toBeNull();
 });
 
-test("a reading that began before the damage, or passed over an image on its way, need not find it", () => {
+test("a scrub may miss corruption if it started earlier or skipped the image during a download", () => {
   const before = damaged();
   before.said(saidOf("last_run_cut", { time: 5 }));
   expect(before.unfound(SITE, false)).toBeNull();
@@ -57,9 +60,10 @@ test("a reading that began before the damage, or passed over an image on its way
   expect(busy.unfound(SITE, false)).toBeNull();
 });
 
-test("an upload that came after the damage is not reported before that is repaired", () => {
+test("a server must not send a receipt for a re-uploaded image until its corrupted copy is repaired", () => {
   const damage = damaged();
-  damage.stepped(stepOf({ effects: receipt() })); // of a download that had ended before
+  // Allowed: this receipt belongs to a download that finished before the corruption.
+  damage.stepped(stepOf({ effects: receipt() }));
   damage.said(saidOf("upload_accepted", { path: PATH, time: 20 }));
   expect(() => damage.stepped(stepOf({ effects: receipt() }))).toThrow(
     "n1 confirmed /site/current, but its copy is damaged",

@@ -1,4 +1,7 @@
-/** Equal seeds do the same whatever is around them; what makes runs differ is named with the event where they part. */
+/**
+ * Tests that a seed gives the same run in any environment, and that the simulator locates each source of
+ * nondeterminism.
+ */
 import { fork } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { readFileSync } from "node:fs";
@@ -13,8 +16,8 @@ import { differenceOf } from "../../sim/check/difference.ts";
 import { withoutChance } from "../../sim/world/jail.ts";
 
 const WORKER = new URL("../../sim/cli/worker.ts", import.meta.url);
-const SEED = 1; // a plan of faults, and soon done
-/** Servers that are heard in another order than they are listed, and some that are never heard. */
+const SEED = 1; // A seed that includes faults and runs quickly.
+/** In this script, peers are first seen in a different order than they are listed, and some are never seen. */
 const SCRIPT = `seed 1
 cluster 6
 at 0s crash n5
@@ -28,7 +31,7 @@ at 2s start n6
 const healthy = await pack(WORKER, null);
 afterAll(healthy.remove);
 
-/** Of a run in a process of its own. */
+/** Runs `SEED` in a separate process with the given environment, and returns the run's digest. */
 async function digest(environment: Readonly<Record<string, string>>): Promise<string> {
   const child = fork(healthy.program, {
     env: { ...process.env, ...environment },
@@ -48,7 +51,9 @@ async function digest(environment: Readonly<Record<string, string>>): Promise<st
   }
 }
 
-test("another time zone, another language and no compiler change nothing", { timeout: 180_000 }, async () => {
+test("the digest of a run does not depend on the time zone, the locale or the JIT compiler", {
+  timeout: 180_000,
+}, async () => {
   const plain = await digest({});
   expect(plain).toMatch(/^[0-9a-f]{32}$/);
   expect(await digest({ TZ: "Asia/Kathmandu", LANG: "tr_TR.UTF-8", LC_ALL: "tr_TR.UTF-8" })).toBe(plain);
@@ -83,20 +88,20 @@ const BUGS = {
   },
 } as const;
 
-describe("what makes runs differ is found", { timeout: 240_000 }, () => {
+describe("detection of nondeterminism", { timeout: 240_000 }, () => {
   const alone = Object.values(BUGS).map((bug) => [bug]);
   aroundAll((tests) => withWarmWorkers(alone, tests));
   const found = (bug: Change): Promise<Finding> =>
     findingOf({ mutant: [bug] }, { of: { script: SCRIPT }, twice: true });
 
-  test("a clock that is read in the kernel, with the event", async () => {
+  test("reports a call to Date.now in the kernel, with the event that caused it", async () => {
     const { trouble } = await found(BUGS.clock);
     if (trouble?.kind !== "violation") throw new Error("not found");
     expect(trouble.failure.code).toBe("machine_failed");
     expect(trouble.failure.detail).toMatch(/Date\.now inside a simulated run\n\d+ [\d.]+ms n\d < datagram/);
   });
 
-  test("a clock that was taken along from before the run, with the field of the state", async () => {
+  test("reports a clock function captured before the run, with the state field that differs", async () => {
     const { trouble } = await found(BUGS.clockTaken);
     if (trouble?.kind !== "nondeterminism") throw new Error("not found");
     expect(trouble.where).toMatch(
@@ -105,7 +110,7 @@ describe("what makes runs differ is found", { timeout: 240_000 }, () => {
   });
 
   test.each(["addresses", "peers"] as const)(
-    "a map that is not sorted in gossip, with the field: %s",
+    "reports unsorted map iteration in gossip, with the effect field that differs: %s",
     async (name) => {
       const { trouble } = await found(BUGS[name]);
       if (trouble?.kind !== "nondeterminism") throw new Error("not found");
@@ -117,8 +122,8 @@ describe("what makes runs differ is found", { timeout: 240_000 }, () => {
 
   test.each([
     ["before the effects", BUGS.effectsLater, /effects were left for later\n\d+ [\d.]+ms n\d < /],
-    ["after them", BUGS.alarmLater, /the alarm was left for later\n\d+ [\d.]+ms n\d < /],
-  ])("a driver that waits, with the event: %s", async (_, bug, where) => {
+    ["after the effects", BUGS.alarmLater, /the alarm was left for later\n\d+ [\d.]+ms n\d < /],
+  ])("reports a driver that awaits during a step, with the current event: %s", async (_, bug, where) => {
     const { trouble } = await found(bug);
     if (trouble?.kind !== "violation") throw new Error("not found");
     expect(trouble.failure.detail).toMatch(where);
@@ -142,13 +147,13 @@ test.each<[string, () => unknown]>([
   ["String.prototype.localeCompare", () => "a".localeCompare("b")],
   ["Math.sin", () => Math.sin(1)],
   ["WeakRef", () => new WeakRef({})],
-])("%s throws inside a run, and not after it", (name, use) => {
+])("%s throws during a simulated run, and works again afterwards", (name, use) => {
   expect(() => withoutChance(use)).toThrow(name);
   const timer: unknown = use();
   if (name === "setTimeout") clearTimeout(timer as NodeJS.Timeout);
 });
 
-test("a run within a run ends neither", () => {
+test("the ban on Math.random stays in force after a nested run ends, until the outer run ends", () => {
   withoutChance(() => {
     withoutChance(() => {});
     expect(() => Math.random()).toThrow("Math.random");
@@ -156,11 +161,11 @@ test("a run within a run ends neither", () => {
   expect(Math.random()).toBeLessThan(1);
 });
 
-test("dates of a given moment are values", () => {
+test("a Date with an explicit timestamp is allowed during a simulated run", () => {
   expect(withoutChance(() => new Date(0).getTime())).toBe(0);
 });
 
-test("the place of a difference is its path, with what stands there", () => {
+test("reports the path and both values of the first difference between two structures", () => {
   const map = (value: number) => new Map([["10.0.0.1:80", { value }]]);
   expect(differenceOf({ a: [1, { b: 2 }] }, { a: [1, { b: 3 }] })).toEqual({
     path: ["a", "1", "b"],

@@ -1,4 +1,7 @@
-/** What a view calls durable is judged by power cuts: none may change it. */
+/**
+ * Tests the durability labels that the simulated disk reports for its files. No power cut may change an entry that is
+ * labelled durable.
+ */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { type FileName, FsFailure, type RootName, type StorageProgram } from "../../kernel/storage/call.ts";
@@ -18,7 +21,7 @@ function newDisk(): SimDisk {
 const shown = (disk: SimDisk): readonly string[] =>
   disk.layers(ROOT).map(({ path, durability }) => `${path} ${durability}`);
 
-test("a new file becomes durable name first, bytes second, and its removal last", () => {
+test("a file's name, its content and its removal each become durable only after the matching sync", () => {
   const disk = newDisk();
   const seen: (readonly string[])[] = [];
   const look = (): void => void seen.push(shown(disk));
@@ -50,7 +53,7 @@ test("a new file becomes durable name first, bytes second, and its removal last"
 
 type Act = { readonly what: number; readonly dir: boolean; readonly name: number; readonly other: number };
 
-/** One small change at the root or in the directory `d`; what is impossible is left out. */
+/** Performs one file-system operation in the root or in the directory `d`. The caller ignores operations that fail. */
 function* perform(disk: SimDisk, { what, dir, name, other }: Act): StorageProgram<void> {
   const top = yield* calls.root(ROOT);
   const inner = disk.tree(ROOT).has("d") ? yield* calls.openDirectory(top, "d" as FileName) : top;
@@ -83,7 +86,7 @@ const acts = fc.array(fc.record({ what: fc.nat(7), dir: fc.boolean(), name: fc.n
   maxLength: 14,
 });
 
-test("what is called durable survives every power cut, and what is durable at all is called so", () => {
+test("entries labelled durable survive every power cut", () => {
   const counts = new Map<string, number>();
   fc.assert(
     fc.property(acts, fc.array(fc.nat(1000), { maxLength: 60 }), (todo, choices) => {
@@ -107,7 +110,7 @@ test("what is called durable survives every power cut, and what is durable at al
         expect(after.get(path)).toMatchObject(contentOf(before.get(path)));
       }
       if (volatile.length === 0) expect([...after.keys()]).toEqual([...before.keys()]);
-      // Nothing comes back that was not shown as what may.
+      // Every path that exists after the crash must have been listed before it.
       for (const path of after.keys()) expect(layers.map((each) => each.path)).toContain(path);
     }),
     { numRuns: 3_000 },

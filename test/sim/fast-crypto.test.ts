@@ -1,9 +1,10 @@
+/** Compares the simulator's fast cryptography backend with the portable one. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { createFastCrypto } from "../../sim/cli/fast-crypto.ts";
 import { PORTABLE } from "../../sim/digest/crypto.ts";
 
-test("the daemon's libraries answer as the kernel's", async () => {
+test("the fast hash and signature functions give the same results as the portable implementation", async () => {
   const fast = await createFastCrypto();
   const secret = fc.uint8Array({ minLength: 32, maxLength: 32 });
   fc.assert(

@@ -1,4 +1,7 @@
-/** What each verb does, seen in a run of the kernel: the fault happens, is counted, and the promises hold. */
+/**
+ * Tests each fault that a script can inject into the real kernel: the fault takes effect, is counted, and violates no
+ * invariant.
+ */
 import { describe, expect, test } from "vitest";
 import type { Event } from "../../kernel/event.ts";
 import type { RootName } from "../../kernel/storage/call.ts";
@@ -46,8 +49,8 @@ function holds({ outcome }: Seen, host: string): boolean {
   return outcome.world.host(host)?.disk.tree(IMAGES).has("current/number") === true;
 }
 
-describe("members", () => {
-  test("a server that leaves is stopped and gets nothing; one that comes back catches up", () => {
+describe("membership changes", () => {
+  test("a server that leaves stops and receives no uploads, and catches up if it rejoins", () => {
     const gone = runOf("at 100ms leave n3", UPLOAD);
     expect([gone.outcome.world.host("n3")?.state(), holds(gone, "n3"), holds(gone, "n2")]).toEqual([
       "down",
@@ -59,22 +62,22 @@ describe("members", () => {
     expect(holds(back, "n3")).toBe(true);
   });
 
-  test("a server with the machine id of another is heard as that one, until it is stopped", () => {
+  test("a server that joins with a duplicate machine ID is counted as a clone, and is stopped at the end", () => {
     const seen = runOf(UPLOAD, "at 1s join n4 peers=n1,n2 machine=n1", "at 4s heal");
     expect(seen.outcome.faults).toMatchObject({ clone: 1 });
     expect(seen.outcome.world.host("n4")?.state()).toBe("down");
   });
 
-  test("a peer file that names no server is set right in the end", () => {
+  test("a server with an empty peer list gets its peers back when faults are healed, and catches up", () => {
     const seen = runOf("at 100ms peers n2 peers=", UPLOAD, "at 2s heal");
     expect(seen.heard.filter(({ event }) => event.kind === "peers_resolved")).toHaveLength(5);
     expect(holds(seen, "n2")).toBe(true);
   });
 });
 
-describe("disks", () => {
+describe("disk faults", () => {
   test.each(["empty", "old", "n1"])(
-    "a disk that becomes %s has what was there, and gets the rest",
+    "a server that restarts with disk=%s downloads only the images that the new disk is missing",
     (disk) => {
       const seen = runOf("at 400ms save n3", UPLOAD, `at 3s crash n3 disk=${disk}`, "at 4s start n3");
       expect(seen.outcome.faults[disk === "n1" ? "disk_copied" : `disk_${disk}`]).toBe(1);
@@ -83,29 +86,32 @@ describe("disks", () => {
     },
   );
 
-  test.each(["rot", "edit"])("%s changes one bit, which no other server takes over", (verb) => {
-    const seen = runOf(UPLOAD, `at 3s ${verb} n1 images nth=1`, "at 4s join n4 peers=n1,n2,n3");
-    expect(seen.outcome.faults[verb]).toBe(1);
-    const trees = ["n1", "n2"].map((name) => seen.outcome.world.host(name)?.disk.tree(IMAGES));
-    const bytes = trees.map((tree) =>
-      [...(tree?.values() ?? [])].flatMap((each) => (each.kind === "file" ? [...each.bytes] : [])),
-    );
-    const different = bytes[0]?.filter((byte, at) => byte !== bytes[1]?.[at]).length;
-    expect(different).toBe(1);
-    expect(holds(seen, "n4")).toBe(true);
-  });
+  test.each(["rot", "edit"])(
+    "the %s fault flips one bit of an image, and the corruption does not spread to other servers",
+    (verb) => {
+      const seen = runOf(UPLOAD, `at 3s ${verb} n1 images nth=1`, "at 4s join n4 peers=n1,n2,n3");
+      expect(seen.outcome.faults[verb]).toBe(1);
+      const trees = ["n1", "n2"].map((name) => seen.outcome.world.host(name)?.disk.tree(IMAGES));
+      const bytes = trees.map((tree) =>
+        [...(tree?.values() ?? [])].flatMap((each) => (each.kind === "file" ? [...each.bytes] : [])),
+      );
+      const different = bytes[0]?.filter((byte, at) => byte !== bytes[1]?.[at]).length;
+      expect(different).toBe(1);
+      expect(holds(seen, "n4")).toBe(true);
+    },
+  );
 
   test.each([
     ["restart n2", 0],
     ["crash n2 disk=kept", 1],
-  ])("after %s a server that starts says %i times that the last run was cut", (verb, cuts) => {
+  ])("after `%s` the server logs an unclean shutdown %i times", (verb, cuts) => {
     const seen = runOf(UPLOAD, `at 4s ${verb}`, "at 5s start n2", "at 6s heal");
     expect(seen.marks.filter((mark) => mark === "n2 recovered")).toHaveLength(2);
     expect(seen.marks.filter((mark) => mark === "n2 last_run_cut")).toHaveLength(cuts);
     expect(holds(seen, "n2")).toBe(true);
   });
 
-  test("a deleted image is fetched again", () => {
+  test("a server downloads an image again after it is deleted from its disk", () => {
     const seen = runOf(UPLOAD, "at 3s remove n2 /site/current");
     expect(seen.marks).toContain("n2 image_missing");
     expect(holds(seen, "n2")).toBe(true);
@@ -120,45 +126,45 @@ describe("disks", () => {
     "not_permitted",
     "read_only",
     "unsupported",
-  ])("a call fails with %s as often as it is told", (code) => {
+  ])("an injected %s error fails the requested number of file-system calls", (code) => {
     const seen = runOf(`at 400ms fail n2 create_file ${code} count=2`, UPLOAD, "at 2s heal");
     expect(seen.outcome.faults[code]).toBe(2);
     expect(holds(seen, "n2")).toBe(true);
   });
 });
 
-describe("connections", () => {
+describe("connection faults", () => {
   const reasons = ({ heard }: Seen): readonly string[] =>
     heard.flatMap(({ host, event }) => (event.kind === "conn_closed" ? [`${host} ${event.why}`] : []));
 
-  test("a reset is heard at both ends", () => {
+  test("both ends see a connection reset", () => {
     const seen = runOf("rate n1 up=2000 down=2000", UPLOAD, "at 560ms reset c1 n1");
     expect(reasons(seen)).toEqual(expect.arrayContaining(["c1 broken", "n1 broken"]));
   });
 
-  test("of a half-open connection one end hears nothing, for five seconds", () => {
+  test("one end of a half-open connection sees a reset, and the other times out", () => {
     const seen = runOf("rate n1 up=2000 down=2000", UPLOAD, "at 560ms halve c1 n1", "at 9s heal");
     expect(reasons(seen)).toEqual(expect.arrayContaining(["c1 broken", "n1 silent"]));
   });
 
-  test("a server that reads late gets everything, in its order, later", () => {
+  test("a server whose reads are stalled receives its frames only after the stall ends", () => {
     const seen = runOf("at 400ms stall n1 for=2s", UPLOAD, "at 3s heal");
     const frames = seen.heard.filter(({ host, event }) => host === "n1" && event.kind === "frame");
     expect(frames.length).toBeGreaterThan(0);
     expect(Math.min(...frames.map(({ time }) => time))).toBeGreaterThanOrEqual(2_400_000);
   });
 
-  test("damaged and oversized datagrams are counted as they are", () => {
+  test("corrupted and oversized datagrams are reported as separate network faults", () => {
     const seen = runOf("link *>* corrupt=30/100", "link n1>n2 mtu=100", UPLOAD, "at 4s heal");
     expect(seen.mishaps).toEqual(expect.arrayContaining(["corrupt", "mtu"]));
   });
 });
 
-describe("a server that lies", () => {
+describe("Byzantine servers", () => {
   test.each([
     ["blocks", "block_refused"],
     ["index", "index_refused"],
-  ])("%s are refused, and others are asked", (how, mark) => {
+  ])("peers reject corrupt %s from a Byzantine server and fetch from another source", (how, mark) => {
     const upload = UPLOAD.replace("to n1", "to n1 n2");
     const refused: string[] = [];
     for (let seed = 1; seed <= 6; seed++) {
@@ -169,18 +175,21 @@ describe("a server that lies", () => {
     expect(refused).not.toEqual([]);
   });
 
-  test.each(["gossip", "replay", "slow", "silent", "equivocate"])("%s costs time and nothing else", (how) => {
-    const seen = runOf(
-      `at 100ms betray n3 how=${how}`,
-      UPLOAD,
-      "at 3s upload c2 /site/current #8 files=4 to n2",
-    );
-    expect(seen.outcome.faults).toMatchObject({ betray: 1 });
-    expect([holds(seen, "n1"), holds(seen, "n2")]).toEqual([true, true]);
-  });
+  test.each(["gossip", "replay", "slow", "silent", "equivocate"])(
+    "an upload still reaches the honest servers when a Byzantine server uses the tactic %s",
+    (how) => {
+      const seen = runOf(
+        `at 100ms betray n3 how=${how}`,
+        UPLOAD,
+        "at 3s upload c2 /site/current #8 files=4 to n2",
+      );
+      expect(seen.outcome.faults).toMatchObject({ betray: 1 });
+      expect([holds(seen, "n1"), holds(seen, "n2")]).toEqual([true, true]);
+    },
+  );
 });
 
-describe("phases", () => {
+describe("faults triggered by a server's phase", () => {
   const cells = ({ outcome }: Seen): readonly string[] => Object.keys(outcome.cells);
 
   test.each([
@@ -189,14 +198,14 @@ describe("phases", () => {
     ["preparing", "prepare_stage"],
     ["fetching", "write_block"],
     ["committing", "commit"],
-  ])("what waits for %s happens there, and is counted there", (phase) => {
+  ])("a crash triggered by the %s phase happens and is counted in that phase", (phase) => {
     const seen = runOf(`when n2 ${phase} crash n2 disk=weak`, UPLOAD, "at 4s heal");
     expect(cells(seen)).toContain(`crash_weak ${phase}`);
     expect(seen.outcome.idle).toEqual(["at 4s heal"]);
     expect(holds(seen, "n2")).toBe(true);
   });
 
-  test("a server that starts is met in its recovery, and again in the next", () => {
+  test("a server can be crashed during recovery, twice in a row", () => {
     const again = "when n2 recovering nth=1 crash n2 disk=weak";
     const seen = runOf(again, UPLOAD, "at 2s start n2", `at 2s ${again}`, "at 3s heal");
     expect(cells(seen)).toContain("crash_weak recovering");
@@ -204,7 +213,7 @@ describe("phases", () => {
     expect(holds(seen, "n2")).toBe(true);
   });
 
-  test("a delay counts from the entry, and the nth entry is the nth", () => {
+  test("a trigger with nth=2 and a delay fires exactly once", () => {
     const upload = "at 4s upload c2 /site/current #8 files=4 to n1";
     const seen = runOf("when n2 committing nth=2 +7ms pause n2", UPLOAD, upload, "at 6s heal");
     expect(seen.outcome.faults).toMatchObject({ pause: 1 });
@@ -214,15 +223,15 @@ describe("phases", () => {
 
   test.each([
     ["rename:1", "cut_between_U11_U12"],
-    ["rename:2", "cut_between_U12_U13"], // that of the floor
+    ["rename:2", "cut_between_U12_U13"], // The second rename writes the NAME.floor file.
     ["rename:3", "cut_between_U13_U14"],
-  ])("a power cut after %s of a commit is seen as %s", (call, sight) => {
+  ])("a power cut after %s during a commit is recorded as %s", (call, sight) => {
     const seen = runOf(`when n2 committing call=${call} crash n2 disk=weak`, UPLOAD, "at 3s heal");
     expect(Object.keys(seen.outcome.sights)).toContain(sight);
     expect(holds(seen, "n2")).toBe(true);
   });
 
-  test("it happens between any two calls of the disk", () => {
+  test("a crash can be triggered between any two file-system calls", () => {
     for (let nth = 1; nth <= 60; nth += 7) {
       const seen = runOf(`when n2 running call=*:${nth} crash n2 disk=ordered`, UPLOAD, "at 2s heal");
       expect(seen.outcome.faults).toMatchObject({ crash_ordered: 1 });
@@ -230,27 +239,27 @@ describe("phases", () => {
     }
   });
 
-  test("a fault whose moment never comes is named, and does not happen after the healing", () => {
+  test("a trigger that never fires is reported as having no effect", () => {
     const seen = runOf("when n2 cleaning nth=3 crash n2 disk=weak", UPLOAD);
     expect(seen.outcome.idle).toEqual(["when n2 cleaning nth=3 crash n2 disk=weak"]);
     expect(seen.outcome.faults["crash_weak"]).toBeUndefined();
   });
 
-  test("every fault counts in every phase that it meets, and in none that it cannot", () => {
+  test("a fault is counted in every phase that it overlaps, and never in an impossible phase", () => {
     const seen = runOf("link *>* loss=30/100", UPLOAD, "at 1s crash n3 disk=weak", "at 4s heal");
     expect(cells(seen)).toEqual(expect.arrayContaining(["loss down", "loss fetching", "loss idle"]));
     expect(cells(seen).filter((cell) => !CELLS.includes(cell))).toEqual([]);
   });
 });
 
-describe("partitions", () => {
-  test("a line that flaps is cut and whole in turns, and whole in the end", () => {
+describe("network partitions", () => {
+  test("a flapping link alternates between down and up, and ends up connected", () => {
     const seen = runOf(UPLOAD, "at 1s flap n1 * every=300ms for=2s", "at 5s heal");
     expect(seen.outcome.faults["flap"]).toBe(4);
-    expect(seen.outcome.idle).toEqual(["at 5s heal"]); // nothing was cut any more
+    expect(seen.outcome.idle).toEqual(["at 5s heal"]); // The link was already up, so `heal` had no effect.
   });
 
-  test("two groups do not reach each other; a server in neither reaches both", () => {
+  test("a split separates two groups of servers, and counts as partial if a server is in neither", () => {
     const whole = runOf("at 100ms split n1 n2,n3", UPLOAD, "at 3s heal");
     expect(whole.outcome.faults).toMatchObject({ split: 1 });
     expect(whole.marks.filter((mark) => mark.startsWith("n2")).length).toBeGreaterThan(0);
@@ -260,8 +269,8 @@ describe("partitions", () => {
   });
 });
 
-describe("slow things", () => {
-  test("one call of a disk hangs, and only one", () => {
+describe("delays and slow links", () => {
+  test("a hang fault delays exactly one file-system call", () => {
     const doneAt = (seen: Seen): number =>
       seen.heard.find(({ host, event }) => host === "n2" && event.kind === "disk_done" && event.result.ok)
         ?.time ?? 0;
@@ -269,13 +278,14 @@ describe("slow things", () => {
     const slow = runOf("when n2 committing hang n2 sync for=2s", UPLOAD, "at 4s heal");
     expect(slow.outcome.faults).toMatchObject({ hang: 1 });
     expect(slow.outcome.cells).toHaveProperty("hang committing");
-    expect(doneAt(slow)).toBe(doneAt(quick)); // the first one is the recovery
+    // The first disk request is startup recovery, which the hang does not affect.
+    expect(doneAt(slow)).toBe(doneAt(quick));
     const lastOf = (seen: Seen): number =>
       seen.heard.filter(({ host, event }) => host === "n2" && event.kind === "disk_done").at(-1)?.time ?? 0;
     expect(lastOf(slow) - lastOf(quick)).toBeGreaterThan(1_500_000);
   });
 
-  test("losses come in bursts, delays have tails, and second copies come minutes later", () => {
+  test("a link can inject burst loss, long-tail delays and very late duplicates", () => {
     const seen = runOf(
       "link *>* loss=5/100 burst=3s dup=10/100 late=100s tail=5/100 long=2s",
       UPLOAD,
@@ -286,7 +296,7 @@ describe("slow things", () => {
     expect(burst).toBeGreaterThan(seen.mishaps.filter((kind) => kind === "loss").length / 2);
   });
 
-  test("a line that is too slow fills its queue", () => {
+  test("a link with too little bandwidth overflows its queue", () => {
     const rates = ["n1", "n2", "n3"].map((name) => `rate ${name} up=300`);
     const seen = runOf(
       ...rates,
@@ -298,8 +308,8 @@ describe("slow things", () => {
   });
 });
 
-describe("configurations", () => {
-  test("an append-only server keeps its first image, while the others take the next", () => {
+describe("per-server configuration", () => {
+  test("an append-only server keeps its first image while the other servers replace it", () => {
     const seen = runOf("config n3 append=yes", UPLOAD, "at 3s upload c2 /site/current #8 files=4 to n1");
     const numbers = ["n1", "n2", "n3"].map((name) => {
       const entry = seen.outcome.world.host(name)?.disk.tree(IMAGES).get("current/number");
@@ -308,7 +318,7 @@ describe("configurations", () => {
     expect(numbers).toEqual(["8", "8", "7"]);
   });
 
-  test("a server that lacks a key does not take what it has signed, and takes the rest", () => {
+  test("a server rejects images signed with a key that it does not have, and accepts the others", () => {
     const second = "at 3s upload c2 /site/other #8 files=2 key=second to n1";
     const seen = runOf("config n3 keys=known", UPLOAD, second);
     const tree = seen.outcome.world.host("n3")?.disk.tree(IMAGES);
@@ -316,21 +326,21 @@ describe("configurations", () => {
     expect(seen.outcome.world.host("n2")?.disk.tree(IMAGES).has("other")).toBe(true);
   });
 
-  test("a server with other levels has none of these paths", () => {
+  test("a server with a different num-levels setting stores none of the uploaded paths", () => {
     const seen = runOf("config n3 levels=2", UPLOAD);
     expect([holds(seen, "n2"), holds(seen, "n3")]).toEqual([true, false]);
   });
 });
 
-describe("all at once", () => {
-  test("every server loses its power, and starts again", () => {
+describe("mass crashes and identity changes", () => {
+  test("the cluster recovers an image after every server loses power at once", () => {
     const seen = runOf(UPLOAD, "at 1s crash * disk=weak", "at 2s start *");
     expect(seen.outcome.faults).toMatchObject({ mass_crash: 3, crash_weak: 3 });
     expect(seen.marks.filter((mark) => mark.endsWith(" recovered"))).toHaveLength(6);
     for (const name of ["n1", "n2", "n3"]) expect(holds(seen, name)).toBe(true);
   });
 
-  test("a server comes back with another machine id and what it had", () => {
+  test("a server that restarts with a new machine ID keeps its images", () => {
     const seen = runOf(UPLOAD, "at 2s crash n2 disk=weak", "at 3s start n2 machine=n9");
     expect(seen.outcome.sights["machine_changed"]).toBe(1);
     expect(seen.marks.filter((mark) => mark === "n2 download_done")).toHaveLength(1);
@@ -338,14 +348,14 @@ describe("all at once", () => {
   });
 });
 
-describe("uploads", () => {
-  test("a key that no server knows is refused", () => {
+describe("upload faults", () => {
+  test("rejects an upload signed with an unknown key", () => {
     const seen = runOf("at 500ms upload c1 /site/current #7 files=2 key=stranger to n1");
     expect(seen.marks).toContain("n1 upload_refused signature_mismatch");
     expect(holds(seen, "n1")).toBe(false);
   });
 
-  test("clocks that stand still sign equal timestamps, and all agree on one image", () => {
+  test("the servers converge when two clients with frozen clocks sign the same timestamp", () => {
     const timestamps: unknown[] = [];
     const parsed = parseScript(`seed 5
 cluster 3
@@ -360,13 +370,13 @@ at 500ms upload c2 /site/current #2 files=2 clock=frozen to n2`);
     expect(new Set(timestamps).size).toBe(1);
   });
 
-  test("a signature from the future waits until clocks are right", () => {
+  test("a server with a slow clock fetches a future-dated image once its clock is corrected", () => {
     const seen = runOf("clock n2 step=-900s", UPLOAD, "at 3s heal");
     expect(holds(seen, "n2")).toBe(true);
   });
 });
 
-test("a line that meets nothing is named", () => {
+test("reports the script lines that had no effect", () => {
   const seen = runOf(
     "heal n1 n2",
     "at 1s start n2",

@@ -1,3 +1,4 @@
+/** Tests the chunked, deduplicated byte storage that the simulator uses for files and messages. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { equalBytes } from "../../kernel/text.ts";
@@ -15,7 +16,7 @@ import {
 } from "../../sim/disk/file-bytes.ts";
 import { createPieces, equalWords } from "../../sim/digest/pieces.ts";
 
-/** Around the edges of pieces. */
+/** Generates offsets near chunk boundaries. */
 const place = fc
   .tuple(fc.nat(3), fc.integer({ min: -2, max: 2 }))
   .map(([piece, off]) => Math.max(0, piece * PIECE_BYTES + off));
@@ -25,7 +26,7 @@ const change = fc.oneof(
   fc.record({ kind: fc.constant("flip" as const), bit: place.map((at) => at * 8 + 3) }),
 );
 
-test("pieces hold what one array would", () => {
+test("chunked file content behaves like a flat byte array under writes, resizes and bit flips", () => {
   fc.assert(
     fc.property(fc.array(change, { maxLength: 12 }), place, place, (changes, from, to) => {
       let bytes = NO_BYTES;
@@ -54,7 +55,7 @@ test("pieces hold what one array would", () => {
           bytes = withBitFlipped(bytes, each.bit);
         }
         expect(equalBytes(wholeOf(bytes), twin)).toBe(true);
-        expect(equalBytes(wholeOf(kept), before)).toBe(true); // copies of it keep what they had
+        expect(equalBytes(wholeOf(kept), before)).toBe(true); // Earlier snapshots must be unaffected.
       }
       expect(equalBytes(sliceOf(bytes, from, to), twin.subarray(from, Math.max(from, to)))).toBe(true);
       expect(bytes.pieces.slice(0, -1).every((piece) => piece.length === PIECE_BYTES)).toBe(true);
@@ -64,7 +65,7 @@ test("pieces hold what one array would", () => {
   );
 });
 
-test("bytes are compared to the last one, wherever they lie", () => {
+test("word-wise comparison detects any differing byte, at any alignment", () => {
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 200 }), fc.nat(3), fc.nat(199), (bytes, shift, at) => {
       const moved = new Uint8Array(bytes.length + shift);
@@ -78,7 +79,7 @@ test("bytes are compared to the last one, wherever they lie", () => {
   );
 });
 
-test("equal bytes are one array, digested once", () => {
+test("equal byte arrays are interned as one array and hashed only once", () => {
   let computed = 0;
   const compute = (bytes: Uint8Array): Uint8Array => {
     computed += 1;
@@ -87,14 +88,14 @@ test("equal bytes are one array, digested once", () => {
   const pieces = createPieces({ "blake2b/256": compute, "sha512/256": compute });
   const one = new Uint8Array(1000).fill(7);
   const other = one.slice();
-  other[501] = 8; // between what is sampled
+  other[501] = 8; // Change a byte that the lookup key does not sample.
   expect(pieces.shared(one.slice())).toBe(pieces.shared(one));
   expect(pieces.shared(other)).not.toBe(pieces.shared(one));
   expect(pieces.digest("blake2b/256", one)).toBe(pieces.digest("blake2b/256", one.slice()));
   expect(computed).toBe(1);
 });
 
-test("a message that ends with a string of bytes travels as a piece, and arrives as it was", () => {
+test("a message that ends in a byte string shares that string in transit, and is reassembled unchanged", () => {
   const none = (bytes: Uint8Array): Uint8Array => bytes;
   const pieces = createPieces({ "blake2b/256": none, "sha512/256": none });
   const block = Uint8Array.from({ length: 32_768 }, (_, at) => at % 251);
@@ -109,7 +110,7 @@ test("a message that ends with a string of bytes travels as a piece, and arrives
   expect(there).toEqual(message);
   const start = parcel.head.length;
   expect(pieces.shared(there.subarray(start))).toBe(parcel.piece);
-  // Views that are as long and lie elsewhere are other bytes.
+  // A view of the same length at a different offset must not be mistaken for the shared chunk.
   expect(pieces.shared(there.subarray(start - 1, -1))).toEqual(message.subarray(start - 1, -1));
 
   for (const other of [message.subarray(0, -1), message.subarray(start)])

@@ -1,4 +1,4 @@
-/** Directories that others put on the disk of a simulated server. */
+/** Tests the directories that the simulator puts on a server's disk on behalf of other programs. */
 import { expect, test } from "vitest";
 import type { FileName, RootName, StorageProgram } from "../../kernel/storage/call.ts";
 import * as calls from "../../kernel/storage/calls.ts";
@@ -8,7 +8,7 @@ import { hasForeign, putForeign } from "../../sim/disk/foreign.ts";
 
 const ROOT = "/srv/site" as RootName;
 
-test("a disk that has lost writes of the server takes a foreign directory all the same", () => {
+test("another program can create a directory on a disk that has lost the server's writes", () => {
   const disk = createSimDisk("weak");
   disk.makeRoot(ROOT);
   runProgram(

@@ -1,4 +1,4 @@
-/** Other ends of one run: what came before the moment is the same in all of them. */
+/** Tests forking a run at a point in time. All forks must share exactly the same past. */
 import { expect, test } from "vitest";
 import { kernelCast } from "../../sim/run/cast.ts";
 import { check } from "../../sim/check/check.ts";
@@ -23,7 +23,7 @@ at 3s cut n1 n2
 at 4s upload c2 /site/current #8 files=5 to n2
 `);
 
-test("the past stays, also what happened by chance, and the future is another one", () => {
+test("forks of a run share the same past, including random choices, but have different futures", () => {
   const crypto = createCrypto();
   const scripts = [SCRIPT, ...[1, 2, 3].map((seed) => plannedFuture(SCRIPT, 2 * SECOND, seed))];
   expect(new Set(scripts.map(printScript)).size).toBe(4);
@@ -35,14 +35,14 @@ test("the past stays, also what happened by chance, and the future is another on
   expect(new Set(findings.map(({ digest }) => digest)).size).toBe(4);
 });
 
-test("faults of the script end at the moment, its uploads do not, and those of the other seed do not come", () => {
+test("a fork drops the script's later faults, keeps its uploads, and adds no new uploads", () => {
   const lines = plannedFuture(SCRIPT, 2 * SECOND, 5).lines;
   expect(lines.filter(({ verb }) => verb.kind === "upload")).toHaveLength(2);
   expect(lines.filter(({ at }) => at < 2 * SECOND)).toEqual(SCRIPT.lines.slice(0, 2));
   expect(lines).not.toContainEqual(SCRIPT.lines[2]);
 });
 
-test("lines that are given stand for all that would have come", () => {
+test("explicit lines replace everything in the script after the fork point", () => {
   const given = scriptOf("at 2s crash n1 disk=weak").lines;
   expect(withFuture(SCRIPT, 2 * SECOND, given).lines).toEqual([...SCRIPT.lines.slice(0, 2), ...given]);
 });

@@ -1,3 +1,4 @@
+/** Tests the summary that the `hunt` command prints. A cell is a combination of a fault and a server phase. */
 import { expect, test } from "vitest";
 import { describeFailureGroups, groupFailures } from "../../sim/cli/failure-groups.ts";
 import { describeHunt } from "../../sim/cli/hunt-text.ts";
@@ -22,7 +23,7 @@ const QUIET: Result = {
 const once = (names: readonly string[]): Record<string, number> =>
   Object.fromEntries(names.map((each) => [each, 1]));
 
-test("what was never seen is named, and at least 150 cells are asked for", () => {
+test("lists the fault and phase combinations that no run covered, out of at least 150", () => {
   const seen = { ...QUIET, cells: once(CELLS.slice(1)), faults: once(FAULT_NAMES) };
   const text = describeHunt([seen], 10);
   expect(CELLS.length).toBeGreaterThanOrEqual(150);
@@ -33,12 +34,12 @@ test("what was never seen is named, and at least 150 cells are asked for", () =>
   expect(text).not.toContain("faults never seen");
 });
 
-test("a cell that cannot be is named when it was hit", () => {
+test("reports a fault and phase combination that was hit although it is listed as impossible", () => {
   const text = describeHunt([{ ...QUIET, cells: { "pause down": 2 } }], 10);
   expect(text).toContain("lists them as impossible: pause down");
 });
 
-test("a run without traffic before its first fault proves nothing, and is named", () => {
+test("reports a run with no traffic before its first fault, and excludes it from the failure-rate estimate", () => {
   const results = Array.from({ length: 30 }, (_, at) => ({
     ...QUIET,
     name: `seed ${at}`,
@@ -46,15 +47,15 @@ test("a run without traffic before its first fault proves nothing, and is named"
   }));
   const text = describeHunt(results, 10);
   expect(text).toContain("before the first fault): 1: seed 7");
-  expect(text).toContain("below 1 in 9 seeds,"); // of 29
+  expect(text).toContain("below 1 in 9 seeds,"); // Estimated from the 29 valid runs.
 });
 
-test("excused paths are a share of the runs", () => {
+test("reports the percentage of runs with paths exempt from the convergence check", () => {
   const text = describeHunt([QUIET, { ...QUIET, name: "seed 2", excused: 2 }], null);
   expect(text).toContain("paths exempt from the convergence check: 2, in 50.0 % of the runs: seed 2");
 });
 
-test("a hunt says how its processor time was shared", () => {
+test("reports how CPU time was split between new seeds and regression scripts", () => {
   expect(describeHunt([QUIET], 10, null, { seeds: 6, kept: 4 })).toContain(
     "CPU time: 6.0 s (60 %) for new seeds, 4.0 s (40 %) for regression scripts",
   );

@@ -1,4 +1,4 @@
-/** The kernel under scenarios that fast-check makes, and makes smaller when one goes wrong. */
+/** Property tests that run the real kernel in scenarios which fast-check generates, and shrinks on failure. */
 import fc from "fast-check";
 import { afterAll, describe, expect, test } from "vitest";
 import { arbitraryScript } from "../../sim/check/arbitrary.ts";
@@ -15,7 +15,7 @@ const fast = await createFastCrypto();
 const crypto = createCrypto(fast);
 const marks = new Map<string, number>();
 
-/** Fails when a promise is broken; says what the run did. */
+/** Runs a script, fails if any invariant is violated, and returns the run's digest. */
 function judge(script: Script): string {
   const marked = (_: string, mark: string): void => void marks.set(mark, (marks.get(mark) ?? 0) + 1);
   const { failure, digest } = runScript(script, kernelCast, { crypto, marked });
@@ -31,30 +31,38 @@ function scriptOf(cluster: Cluster, lines: readonly string[]): Script {
 
 const disk = fc.constantFrom("weak" as const, "ordered" as const);
 const node = fc.integer({ min: 1, max: 3 }).map((number) => `n${number}`);
-/** Milliseconds from the start of an upload: most of it happens in the first hundreds. */
+/**
+ * Generates a delay in milliseconds after an upload starts, biased towards the first 400 ms, when most of the work
+ * happens.
+ */
 const soon = fc.oneof({ weight: 3, arbitrary: fc.nat(400) }, fc.nat(3_000));
 
 afterAll(() => {
-  // The scenarios were about something.
+  // Guard against vacuous scenarios: these trace events must have occurred at least once.
   const seen = ["download_done", "download_superseded", "listing_asked", "block_retried"];
   expect([...marks.keys()]).toEqual(expect.arrayContaining(seen));
 });
 
-describe("promises are kept", () => {
-  /** In clusters of 12 and 20 it takes more rounds than anybody looks at until all know that no client waits. */
+describe("kernel invariants", () => {
+  /**
+   * Clusters of 12 and 20 servers need unusually many gossip rounds until every server knows that no client is waiting.
+   */
   test.each([
     [125, 12],
     [5, 20],
-  ])("in plan %i of %i servers, at rest too", (seed, servers) => void judge(standardMix(seed, servers, 25)));
+  ])(
+    "invariants hold for seed %i on %i servers, including after the cluster goes idle",
+    (seed, servers) => void judge(standardMix(seed, servers, 25)),
+  );
 
-  test("in any script", () => {
+  test("invariants hold for arbitrary generated scripts", () => {
     fc.assert(
       fc.property(arbitraryScript(), (script) => void judge(script)),
       { numRuns: 16 },
     );
   });
 
-  test("when the cluster falls apart during an upload", () => {
+  test("invariants hold when the cluster is partitioned during an upload", () => {
     const sides = fc.uniqueArray(node, { minLength: 1, maxLength: 2 });
     const scenario = fc.record({ disk, sides, after: soon, lasting: fc.nat(8_000), to: node, other: node });
     fc.assert(
@@ -73,7 +81,7 @@ describe("promises are kept", () => {
     );
   });
 
-  test("when a server joins during a replace", () => {
+  test("invariants hold when a server joins and crashes during a replace", () => {
     const scenario = fc.record({
       disk,
       join: soon,
@@ -95,7 +103,7 @@ describe("promises are kept", () => {
     );
   });
 
-  test("when the power is cut during a commit", () => {
+  test("invariants hold when the power is cut during a commit", () => {
     const scenario = fc.record({
       disk,
       cut: fc.integer({ min: 20_000, max: 250_000 }),
@@ -105,7 +113,7 @@ describe("promises are kept", () => {
     });
     fc.assert(
       fc.property(scenario, ({ disk, cut, slow, how, again }) => {
-        const at = 4_000_000 + cut; // microseconds
+        const at = 4_000_000 + cut; // In microseconds.
         const script = scriptOf({ nodes: 2, levels: 1, append: false, disk }, [
           "at 500ms upload c1 /site/current #1 files=6 to n1",
           `at 4s slow n2 factor=${slow}`,
@@ -120,10 +128,10 @@ describe("promises are kept", () => {
     );
   });
 
-  test("for some seeds of a campaign, with one digest in each order of the servers", {
+  test("invariants hold for the first twelve seeds, and the digest does not depend on the order of the servers", {
     timeout: 240_000,
   }, () => {
-    // Twelve seeds in a row have each kind of plan.
+    // Twelve consecutive seeds cover every kind of generated scenario.
     for (let seed = 1; seed <= 12; seed++) {
       const script = planScript(seed);
       const digest = judge(script);

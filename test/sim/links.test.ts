@@ -1,3 +1,4 @@
+/** Tests the simulated TCP connections. */
 import { describe, expect, test } from "vitest";
 import type { Effect } from "../../kernel/effect.ts";
 import type { ConnId } from "../../kernel/ids.ts";
@@ -5,7 +6,7 @@ import { MILLISECOND, SECOND } from "../../sim/world/timeline.ts";
 import { createWorld, type World } from "../../sim/world/world.ts";
 import { addressOf, addToy, bytes, type Heard, ofKind, processOf, textOf, toy } from "./toys.ts";
 
-/** n1 dials n2, sends `count` frames once open, and n2 sends each back. */
+/** Builds a world in which n1 connects to n2 and sends `count` frames, and n2 echoes each one. */
 function linked(count: number, change: (world: World) => void = () => {}) {
   const world = createWorld({ seed: "1" });
   const dialler: Heard[] = [];
@@ -47,8 +48,8 @@ const closings = (heard: readonly Heard[]) => ofKind(heard, "conn_closed").map((
 const frames = (heard: readonly Heard[]) =>
   ofKind(heard, "frame").map(({ event }) => Number(textOf(event.bytes)));
 
-describe("links", () => {
-  test("frames keep their order under loss and delay, and both sides learn of the opening", () => {
+describe("simulated connections", () => {
+  test("delivers frames in order under loss and delay, and notifies both ends of the new connection", () => {
     const { world, dialler, acceptor } = linked(200, ({ network }) =>
       network.addRule("*", "*", { loss: { hits: 1, outOf: 3 }, delayMax: 90 * MILLISECOND }),
     );
@@ -63,7 +64,7 @@ describe("links", () => {
     expect(ofKind(dialler, "conn_open")[0]?.event.address).toBe(addressOf("n2"));
   });
 
-  test("bandwidth delays: 1 MB at 8 Mbit/s takes a second", () => {
+  test("takes one second to deliver 1 MB at 8 Mbit/s", () => {
     const { world, acceptor } = linked(0, (made) => {
       const host = made.host("n1");
       if (host !== undefined) host.station.up.bitsPerSecond = 8_000_000;
@@ -78,7 +79,7 @@ describe("links", () => {
     expect(ofKind(acceptor, "frame")).toHaveLength(1);
   });
 
-  test("a dial is refused at once by a machine without a process, and ends after 3 s of silence", () => {
+  test("refuses a connection at once if the server is not running, and times out after 3 s if it is unreachable", () => {
     const quick = linked(0);
     quick.world.host("n1")!.start();
     quick.world.runUntil(100 * MILLISECOND);
@@ -91,7 +92,7 @@ describe("links", () => {
     expect(closings(slow.dialler)).toEqual(["silent"]);
   });
 
-  test("a close is `asked` here and `closed` there", () => {
+  test("reports a close as `asked` to the side that closed, and as `closed` to the other side", () => {
     const { world, dialler, acceptor, conn } = linked(1);
     start(world);
     world.runUntil(SECOND);
@@ -102,7 +103,7 @@ describe("links", () => {
     expect(world.links.count()).toBe(0);
   });
 
-  test("a partition of 6 s ends both sides as silent, a short one holds frames back", () => {
+  test("times out both ends during a 6 s partition, but only delays frames during a short one", () => {
     const long = linked(1);
     start(long.world);
     long.world.runUntil(SECOND);
@@ -126,7 +127,7 @@ describe("links", () => {
     expect(closings(short.acceptor)).toEqual([]);
   });
 
-  test("a killed process resets its links; a power cut leaves them half open until silence or return", () => {
+  test("resets the connections of a killed process, but leaves them half open after a power cut until a timeout or restart", () => {
     const killed = linked(1);
     start(killed.world);
     killed.world.runUntil(SECOND);
@@ -154,7 +155,7 @@ describe("links", () => {
     expect(["closed", "broken"]).toContain(closings(back.dialler)[0]);
   });
 
-  test("a pause above the silence bound ends the link on the side that waits", () => {
+  test("times out a connection when the other process is paused for too long", () => {
     const { world, dialler } = linked(1);
     start(world);
     world.runUntil(SECOND);

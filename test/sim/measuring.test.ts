@@ -1,3 +1,7 @@
+/**
+ * Tests the simulator's performance measurements: link bandwidth, the theoretical minimum distribution time, and the
+ * fast swarm model.
+ */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { histogramOf } from "../../sim/measure/histogram.ts";
@@ -13,36 +17,37 @@ import { measureStart } from "../../sim/model/measured.ts";
 import { withMoreServers } from "../../sim/model/more-servers.ts";
 import { leastOf, rateOf, runSwarm } from "../../sim/measure/swarm.ts";
 
-/** A million bits a second: a byte takes eight microseconds. */
+/** Creates one direction of a network link. At the default of 1 Mbit/s, a byte takes 8 microseconds. */
 const lane = (megabits = 1): Lane => ({ ...createLane(), bitsPerSecond: megabits * 1e6 });
 const DELAY = 1_000;
 
-describe("a host's line", () => {
-  test("two links share one line up: each has half of it", () => {
+describe("bandwidth of a host's network link", () => {
+  test("two connections share the sender's uplink equally", () => {
     const up = lane();
     const [one, two] = [lane(), lane()];
     const ends = [1, 2, 3, 4].map((nth) => {
       const left = transmit(up, 0, 100);
       return receive(nth % 2 === 1 ? one : two, up, left + DELAY, 100);
     });
-    expect(ends).toEqual([800, 1_600, 2_400, 3_200].map((time) => time + DELAY)); // alone, one would end at 1600
+    // With the uplink to itself, a connection would finish at 1600.
+    expect(ends).toEqual([800, 1_600, 2_400, 3_200].map((time) => time + DELAY));
     expect([up.bytes, one.bytes, two.bytes]).toEqual([400, 200, 200]);
   });
 
-  test("two senders share one line down, and the second waits", () => {
+  test("two senders share the receiver's downlink, so the second one waits", () => {
     const down = lane();
     const ends = [lane(), lane()].map((up) => receive(down, up, transmit(up, 0, 100) + DELAY, 100));
     expect(ends).toEqual([800 + DELAY, 1_600 + DELAY]);
   });
 
-  test("the slower line of two decides, and the faster one is waited for once", () => {
+  test("the slower of the uplink and the downlink determines the transfer time", () => {
     const [fast, slow] = [lane(10), lane(1)];
     expect(receive(slow, fast, transmit(fast, 0, 100) + DELAY, 100)).toBe(800 + DELAY);
     const [up, down] = [lane(1), lane(10)];
     expect(receive(down, up, transmit(up, 0, 100) + DELAY, 100)).toBe(800 + DELAY);
   });
 
-  test("nothing arrives sooner than it was sent, or faster than its line carries it", () => {
+  test("data never arrives before it was sent, or faster than the link's bandwidth allows", () => {
     const sends = fc.array(fc.record({ gap: fc.nat(2_000), bytes: fc.integer({ min: 1, max: 999 }) }));
     fc.assert(
       fc.property(sends, fc.integer({ min: 1, max: 20 }), fc.integer({ min: 1, max: 20 }), (all, a, b) => {
@@ -63,7 +68,7 @@ describe("a host's line", () => {
   });
 });
 
-describe("the least time", () => {
+describe("lower bound on the distribution time", () => {
   const equal = (servers: number, blocks: number, client: number) =>
     leastSeconds({
       blocks,
@@ -71,7 +76,7 @@ describe("the least time", () => {
       servers: Array.from({ length: servers }, () => ({ up: 100, down: 100 })),
     });
 
-  test("of equal lines is that of the image and one block for each doubling", () => {
+  test("with equal links, the lower bound is one image transfer plus one block per doubling of the cluster", () => {
     for (const [servers, blocks] of [
       [1, 50],
       [2, 50],
@@ -84,7 +89,7 @@ describe("the least time", () => {
     }
   });
 
-  test("is bound by a slow client, a slow receiver, or by all lines together", () => {
+  test("the lower bound is set by a slow client, a slow receiver, or the total upload bandwidth", () => {
     expect(equal(8, 100, 10)).toBeCloseTo(10.03, 5);
     const uneven = [
       { up: 100, down: 20 },
@@ -92,12 +97,13 @@ describe("the least time", () => {
     ];
     expect(leastSeconds({ blocks: 100, client: 100, servers: uneven })).toBeCloseTo(5.01, 5);
     const silent = Array.from({ length: 10 }, () => ({ up: 0, down: 1_000 }));
-    expect(leastSeconds({ blocks: 100, client: 100, servers: silent })).toBeCloseTo(10, 5); // the client sends it all
+    // The servers cannot upload, so the client sends every copy.
+    expect(leastSeconds({ blocks: 100, client: 100, servers: silent })).toBeCloseTo(10, 5);
     const free = [{ up: Infinity, down: Infinity }];
     expect(leastSeconds({ blocks: 5, client: Infinity, servers: free })).toBe(0);
   });
 
-  test("is never above what one after the other takes", () => {
+  test("the lower bound never exceeds the time to upload to each server sequentially", () => {
     const up = fc.integer({ min: 1, max: 50 });
     const servers = fc.array(fc.record({ up, down: up }), { minLength: 1, maxLength: 20 });
     fc.assert(
@@ -111,7 +117,7 @@ describe("the least time", () => {
   });
 });
 
-test("quantiles are values that were measured, and every value is between two bounds", () => {
+test("histogram quantiles are actual samples, and the buckets count every sample once", () => {
   const ten = histogramOf([10, 1, 9, 2, 8, 3, 7, 4, 6, 5]);
   expect([0, 0.5, 0.9, 0.99, 1].map((share) => ten.quantile(share))).toEqual([1, 5, 9, 10, 10]);
   expect(ten.max).toBe(10);
@@ -120,7 +126,7 @@ test("quantiles are values that were measured, and every value is between two bo
   expect(histogramOf([]).between([1])).toEqual([0, 0]);
 });
 
-test("the model of a swarm takes as long as the whole kernel", async () => {
+test("the swarm model matches the full kernel's distribution time and traffic", async () => {
   const crypto = createCrypto(await createFastCrypto());
   const options = { seed: 1, servers: 4, bytes: 8_000_000, bitsPerSecond: 1e8 };
   const [whole, model] = [runSwarm(options, kernelCast, crypto), runModel(options, kernelCast, crypto)];
@@ -132,7 +138,7 @@ test("the model of a swarm takes as long as the whole kernel", async () => {
   expect(Math.abs(model.traffic.clients / whole.traffic.clients - 1)).toBeLessThan(0.1);
 });
 
-test("the least time with slow lines is that of the slowest receiver, and other servers have the image earlier", async () => {
+test("the slowest receiver sets the lower bound, and servers with fast links finish earlier", async () => {
   const crypto = createCrypto(await createFastCrypto());
   const options = { seed: 1, servers: 6, bytes: 4_000_000, bitsPerSecond: 1e8, slowPercent: 20 };
   expect([0, 1, 2, 3, 4, 5].map((at) => rateOf(options, at))).toEqual([1e7, 1e8, 1e8, 1e8, 1e8, 1e7]);
@@ -146,7 +152,7 @@ test("the least time with slow lines is that of the slowest receiver, and other 
   }
 });
 
-test("a client sends parts of a large image to more entry points than a small one", async () => {
+test("a client spreads a large image over more entry points than a small one", async () => {
   const crypto = createCrypto(await createFastCrypto());
   const partsOf = (bytes: number): ReadonlySet<number> => {
     const options = { seed: 1, servers: 8, bytes, bitsPerSecond: 1e9 };
@@ -159,7 +165,7 @@ test("a client sends parts of a large image to more entry points than a small on
   expect(partsOf(4_000_000).size).toBe(8);
 });
 
-test("a large cluster begins as a measured one of that size does", async () => {
+test("download start times extrapolated from 12 to 30 servers match a full simulation", async () => {
   const crypto = createCrypto(await createFastCrypto());
   const options = { seed: 1, servers: 30, bytes: 3_000_000, bitsPerSecond: 1e9 };
   const whole = measureStart(options, kernelCast, crypto);
@@ -171,7 +177,7 @@ test("a large cluster begins as a measured one of that size does", async () => {
   expect(Math.abs(lastOf(drawn) / lastOf(whole) - 1)).toBeLessThan(0.5);
 });
 
-test("each block enters a zone about once", async () => {
+test("each block is transferred into a zone about once", async () => {
   const crypto = createCrypto(await createFastCrypto());
   const options = { seed: 1, servers: 8, bytes: 6_000_000, bitsPerSecond: 1e9, zones: 2 };
   const { done, crossings } = runModel(options, kernelCast, crypto);
@@ -180,7 +186,7 @@ test("each block enters a zone about once", async () => {
   expect(crossings).toBeLessThan(1.3);
 });
 
-test("what is measured of a small cluster is within its bounds", () => {
+test("swarm and gossip measurements of a small cluster stay within their theoretical bounds", () => {
   const crypto = createCrypto();
   const swarm = runSwarm({ seed: 1, servers: 3, bytes: 300_000, bitsPerSecond: 1e8 }, kernelCast, crypto);
   expect(swarm.blocks).toBe(10);

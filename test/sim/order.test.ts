@@ -1,4 +1,4 @@
-/** In which order a server takes the images of a listing. */
+/** Tests the checker for the order in which a server downloads the images of a listing. */
 import { expect, test } from "vitest";
 import type { Effect } from "../../kernel/effect.ts";
 import type { Event } from "../../kernel/event.ts";
@@ -12,7 +12,7 @@ const SIGNED = { "/site/a": 100, "/site/b": 200 } as const;
 
 const text = (value: string): readonly number[] => [0x60 + value.length, ...Buffer.from(value)];
 
-/** The answer to a question for a base directory, with each name and the time of its signature. */
+/** Builds a `GetBaseDir` response with the name and signature timestamp of each image. */
 function listing(): Event {
   const states = Object.entries(SIGNED).flatMap(([path, timestamp]) => [
     ...text(path.slice("/site/".length)),
@@ -45,7 +45,7 @@ function orderOf(...paths: readonly (keyof typeof SIGNED)[]): () => void {
   };
 }
 
-test("of the images of a listing the newest one is fetched first", () => {
+test("fails a server that downloads an older image from a listing before a newer one", () => {
   expect(orderOf("/site/b", "/site/a")).not.toThrow();
   expect(orderOf("/site/a", "/site/b")).toThrow("n1 downloads /site/a before /site/b, which is newer");
 });

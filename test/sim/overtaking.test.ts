@@ -1,4 +1,4 @@
-/** A small image that is uploaded while a large one spreads. */
+/** Tests that a small upload overtakes a large one that is still being distributed. */
 import { expect, test } from "vitest";
 import { kernelCast } from "../../sim/run/cast.ts";
 import { createCrypto } from "../../sim/digest/crypto.ts";

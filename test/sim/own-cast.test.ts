@@ -1,3 +1,7 @@
+/**
+ * Tests running other code in the simulator: a custom protocol with `--cast`, and the kernel of another checkout with
+ * `compare`.
+ */
 import { cp, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -20,15 +24,15 @@ beforeAll(async () => {
 });
 afterAll(() => rm(folder, { recursive: true }));
 
-test("--cast runs the protocol of a file, with the part of a seed that suits it", async () => {
+test("--cast runs the protocol defined in a file, using the parts of a generated scenario that apply to it", async () => {
   const { code, out, err } = await sim("--seed", "1", ...TOY);
   expect(code, err).toBe(0);
   expect(out).toMatch(/^seed 1: passed/);
   expect(out).toMatch(/^trace marks: accepted \d+, .*signed \d+/m);
-  expect(out).not.toContain("upload_accepted"); // a mark of the kernel
+  expect(out).not.toContain("upload_accepted"); // Only Ciruela's own kernel emits this trace event.
 });
 
-test("a failure of another protocol is repeated with the same option", async () => {
+test("the replay command for a failing custom protocol includes the --cast option", async () => {
   const file = join(folder, "silent.ts");
   const example = join(process.cwd(), "sim/examples/toy-cluster.ts");
   await writeFile(
@@ -40,7 +44,7 @@ test("a failure of another protocol is repeated with the same option", async () 
   expect(out).toContain(`npm run sim -- --script - --cast ${file} <<'END'`);
 });
 
-test("a file without a cast, and a folder without a kernel, are refused in words", async () => {
+test("explains the error when a --cast file has no `cast` export or a checkout has no kernel", async () => {
   const file = join(folder, "empty.ts");
   await writeFile(file, "export const other = 1;\n");
   const without = await sim("--seed", "1", "--cast", file);
@@ -56,7 +60,7 @@ test.each([
   ["export const check = () => true;", "invalid --cast file: `check` returns true"],
   ["export const check = () => null;", '{"kind":"sing"} is not an effect'],
   ['throw new Error("too early");', "could not be run"],
-])("a mistake in a file ends the command in words: %s", async (line, message) => {
+])("exits with a usage error that describes a mistake in the --cast file: %s", async (line, message) => {
   const file = join(folder, "mistaken.ts");
   const node = '() => ({ machine: { step: () => [{ kind: "sing" }], wakeAt: () => Infinity } })';
   await writeFile(file, `export const cast = { node: ${node} };\n${line}\n`);
@@ -64,7 +68,7 @@ test.each([
   expect([code, err]).toEqual([64, expect.stringContaining(message)]);
 });
 
-test("an exception of a server is shown with its file and line", async () => {
+test("reports the file and line of an exception thrown by a custom server", async () => {
   const file = join(folder, "my (slip).ts");
   const node = "() => ({ machine: {\nstep: (event) => event.no.such, wakeAt: () => Infinity } })";
   await writeFile(file, `export const cast = { node: ${node} };\nexport const check = () => null;\n`);
@@ -72,7 +76,7 @@ test("an exception of a server is shown with its file and line", async () => {
   expect([code, out]).toEqual([1, expect.stringContaining("/my (slip).ts:2)")]);
 });
 
-test("a missing cast is refused, and so is a script of another protocol without one", async () => {
+test("rejects a missing --cast file, and a custom protocol's script that is run without --cast", async () => {
   const file = join(folder, "found.sim");
   await expect(bundled(new URL(import.meta.url), null, {}, { cast: file })).rejects.toThrow("no such file");
   await writeFile(file, "// fails: own_end\n");
@@ -82,7 +86,7 @@ test("a missing cast is refused, and so is a script of another protocol without 
   await expect(readScript({ kind: "script", file, hasCast: true })).resolves.toContain("fails");
 });
 
-test("the kernel of another checkout takes the place of this one", async () => {
+test("bundles the kernel of another checkout in place of the local one", async () => {
   await cp("kernel", join(folder, "kernel"), { recursive: true });
   const changed = join(folder, "kernel/assert.ts");
   const text = await readFile(changed, "utf8");
@@ -93,10 +97,10 @@ test("the kernel of another checkout takes the place of this one", async () => {
   const other = await bundled(entry, null, options, { kernel: folder });
   expect(own).not.toContain("another kernel says:");
   expect(other).toContain("another kernel says:");
-  expect(other).toContain("castWith"); // the simulator is still this one's
+  expect(other).toContain("castWith"); // The simulator itself still comes from this checkout.
 });
 
-test("the rows of a comparison have each measure of both variants, as CSV or as lines of JSON", () => {
+test("exports every metric of both compared variants as CSV or NDJSON", () => {
   const parsed = parseScript("seed 1\ncluster 2\nat 500ms upload c1 /site/current #7 files=1 to n1\n");
   if (!parsed.ok) throw new Error(parsed.what);
   const found = check(parsed.script, cast, {

@@ -1,3 +1,4 @@
+/** Tests user-defined invariants (`check` and `atEnd`) of a custom protocol, using the leader lease example. */
 import { readFileSync } from "node:fs";
 import { runInThisContext } from "node:vm";
 import { describe, expect, test } from "vitest";
@@ -32,7 +33,7 @@ function scriptOf(text: string): Script {
   return parsed.script;
 }
 
-/** The lease, with a change to each server as it starts. */
+/** Returns the lease example with `change` applied to each server as it starts. */
 function changed(change: (server: Server) => void): Exports {
   const node: typeof lease.cast.node = (spec, start) => {
     const server = lease.cast.node(spec, start);
@@ -55,12 +56,12 @@ function firstFailing(file: Exports, seeds: number): Script | null {
   return null;
 }
 
-describe("a leader lease", () => {
-  test("keeps its promises", () => {
+describe("leader lease example", () => {
+  test("the correct lease protocol passes its invariants", () => {
     expect(firstFailing({ ...lease }, 20)).toBeNull();
   });
 
-  test("with a forgotten vote is found by seeds, reduced, and told in a story", () => {
+  test("finds, shrinks and explains a double leader when servers forget their votes", () => {
     const file = changed(({ state }) => (state.vote.until = 0));
     const { cast } = playedOf(file);
     const found = firstFailing(file, 300) ?? scriptOf("");
@@ -73,12 +74,12 @@ describe("a leader lease", () => {
     expect(story).toMatch(/n\d sends yes to n\d/);
   });
 
-  test("in which no server ever leads fails at the end", () => {
+  test("fails the end-of-run check if no server ever becomes leader", () => {
     const file = changed(({ state }) => (state.asksAt = Infinity));
     expect(failureOf(file)).toMatchObject({ code: "own_end", detail: "own_end: no server has led" });
   });
 
-  test("has no line, mark or report of ciruela", () => {
+  test("scenarios and reports for a custom protocol contain nothing specific to Ciruela", () => {
     const { cast, suited } = playedOf({ ...lease });
     const lines = Array.from({ length: 100 }, (_, seed) =>
       printScript(suited(planScript(seed))).split("\n"),
@@ -93,7 +94,7 @@ describe("a leader lease", () => {
   });
 });
 
-test("a promise sees what `node` has returned, null while a server is down, and the true time beside its clocks", () => {
+test("an invariant receives each server's state (null while it is down), the true time and each server's clock", () => {
   const made: Server[] = [];
   const seen = new Map<Server | null | undefined, number>();
   const errors = new Set<number>();
@@ -108,7 +109,7 @@ test("a promise sees what `node` has returned, null while a server is down, and 
   expect([...errors]).toEqual([0, 5_000]);
 });
 
-test("an error that a promise throws is its sentence", () => {
+test("an error thrown by an invariant becomes the failure message", () => {
   const thrower = (): never => {
     throw new Error("entry #1 of n2 differs");
   };
@@ -137,7 +138,7 @@ const yielding = (call: unknown): Exports =>
 const findingOf = (file: Exports, text = RESTART): Finding =>
   check(scriptOf(text), playedOf(file).cast, { crypto, twice: false, shrinkRunsMax: 0 });
 
-test("the server of the manual remembers its starts with requests of its own, and a story tells each fault once", () => {
+test("the manual's example server persists its start count, and the causal trace shows each fault once", () => {
   const [node] =
     /^function node\(spec\) [^]*?^}/m.exec(readFileSync("docs/dev/own-protocol.md", "utf8")) ?? [];
   const imports = { calls, temporaryName, utf8Decode, utf8Encode, readWhole, mark };
@@ -155,7 +156,7 @@ test("the server of the manual remembers its starts with requests of its own, an
   ]);
 });
 
-test("a run names lines without an effect, and an alarm that is always due", () => {
+test("warns about script lines that had no effect, and about a server that wakes in a busy loop", () => {
   const calm = findingOf({ ...lease }, "cluster 3\nat 1s crash n1\nat 2s crash n4");
   expect(describeIdle([calm])).toEqual(["had no effect: at 2s crash n4 disk=weak"]);
   expect(describeGreen("one", [calm], 1)).not.toContain("always_due");
@@ -163,7 +164,7 @@ test("a run names lines without an effect, and an alarm that is always due", () 
   expect(describeGreen("one", [spinning], 1)).toContain("always_due: a server wakes up in a busy loop");
 });
 
-test("a printed command quotes a path with a space", () => {
+test("quotes a --cast path that contains a space in the printed replay command", () => {
   const finding = findingOf({ ...lease, check: () => "broken" });
   const text = describeTrouble("one", finding, { what: "--seed 1", mutant: null, cast: "my dir/a.ts" });
   expect(text).toContain("why --seed 1 --cast 'my dir/a.ts'");
@@ -211,7 +212,7 @@ test.each<readonly [string, Exports]>([
     machineWith({ step: () => [{ kind: "send_datagram", to: "n2", bytes: new Uint8Array(1) }] }),
   ],
   ["`suited` returns an array", { ...lease, suited: ({ lines }: Script) => lines }],
-])("a mistake in the file is named: %s", (message, file) => {
+])("reports a mistake in the --cast file: %s", (message, file) => {
   const run = (): unknown => failureOf(file) ?? playedOf(file).suited(planScript(1));
   expect(run).toThrow(Mistake);
   expect(run).toThrow(message);

@@ -1,4 +1,7 @@
-/** What an operator reads on status pages while servers run, and what servers may say of each other and of their disks. */
+/**
+ * Tests the checkers that compare a running server's status pages, and its reports about peers and disks, with the true
+ * state.
+ */
 import { expect, test } from "vitest";
 import { utf8Decode, utf8Encode } from "../../kernel/text.ts";
 import { kernelCast } from "../../sim/run/cast.ts";
@@ -18,7 +21,7 @@ function runOf(cast: Cast, ...lines: readonly string[]): Outcome {
   return runScript(parsed.script, cast, { crypto });
 }
 
-/** The status pages of servers are changed before others read them. */
+/** Wraps the kernel so that `change` is applied to each status page before it is served. */
 function withPages(change: (path: string, page: object) => object): Cast {
   return {
     ...kernelCast,
@@ -45,11 +48,11 @@ const UPLOADS = [
   "run until 12s",
 ];
 
-test("the pages of a running server show its downloads and its images", () => {
+test("the status pages of a running server match its downloads and images", () => {
   expect(runOf(kernelCast, ...UPLOADS).failure).toBeNull();
 });
 
-test("a page that hides an image, or shows another one, is found", () => {
+test("detects a status page that omits an image or shows the wrong one", () => {
   const hiding = withPages((path, page) => (path.startsWith("/list-dir/") ? {} : page));
   expect(runOf(hiding, ...UPLOADS).failure?.detail).toContain("lists nothing at /site/a");
   const image = "0".repeat(64);
@@ -68,7 +71,7 @@ function metrics(downloads: number, changedAt: number, behind = downloads): read
   ];
 }
 
-test("downloads, counts and directories are compared with what there is", () => {
+test("detects wrong downloads, counts and directories on each status page", () => {
   const truth: Truth = {
     host: "n1",
     shown: new Map([["/site/a", ["aaaa"]]]),
@@ -123,7 +126,7 @@ test("downloads, counts and directories are compared with what there is", () => 
   expect(atRest(1_600_000_000)).toContain("a newest image in /site that disagrees with its metric");
 });
 
-test("a server accuses another one, or its disk, only of what has happened", () => {
+test("detects a server that blames a peer or its disk for a fault that did not happen", () => {
   const say = (mark: string, ofBytes: boolean, ofDisk: boolean) => (): void =>
     judgeBlame("n1", mark, { path: "/site/a", holder: "n2", what: "store", code: "io" }, { ofBytes, ofDisk });
   expect(say("block_refused", false, true)).toThrow("falsely_blamed: n1 reported block_refused against n2");
@@ -132,7 +135,7 @@ test("a server accuses another one, or its disk, only of what has happened", () 
   expect(say("disk_failed", false, true)).not.toThrow();
 });
 
-test("an image with a name that is not UTF-8 comes to all servers, or to none beside one of 0.6.12", () => {
+test("an image with a non-UTF-8 file name reaches all servers, or none if the cluster has a 0.6.12 server", () => {
   const upload = "at 1500ms upload c1 /site/a #1001 files=3 bytes=200 to n1";
   const counts = [[], ["config n3 old=yes"]].map((more) => {
     const marks: string[] = [];
@@ -148,7 +151,7 @@ test("an image with a name that is not UTF-8 comes to all servers, or to none be
   expect(counts).toEqual([3, 0]);
 });
 
-test("servers that speak from another address, have many directories, or do not tell names apart agree", () => {
+test("the cluster converges with changing source addresses, many base directories and a case-insensitive file system", () => {
   const outcome = runOf(
     kernelCast,
     "cluster 3 levels=1 append=no disk=weak beside=25",

@@ -1,9 +1,10 @@
+/** Tests the statistics for comparing paired runs of two variants. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { comparePairs } from "../../sim/measure/paired.ts";
 
-test("the mean of the differences, and its interval by Student's distribution", () => {
-  // Worked by hand: differences 1, 2, 3, 4; deviation 1.29099, t(3) = 3.18245.
+test("computes the mean difference and its confidence interval from Student's t-distribution", () => {
+  // The differences are 1, 2, 3 and 4, so the standard deviation is 1.29099, and t(3) is 3.18245.
   const paired = comparePairs([
     [1, 2],
     [1, 3],
@@ -19,14 +20,14 @@ test.each([
   [1, 9, 22 / 1024],
   [5, 5, 1],
   [0, 0, 1],
-])("%i less and %i more is so likely by chance", (less, more, chance) => {
+])("computes the sign test's p-value for %i decreases and %i increases", (less, more, chance) => {
   const pairs = [...Array<number>(less).fill(-1), ...Array<number>(more).fill(1), 0].map(
     (b) => [0, b] as const,
   );
   expect(comparePairs(pairs).chance).toBeCloseTo(chance, 9);
 });
 
-test("what is swapped is turned round, and a thousand runs have a chance between 0 and 1", () => {
+test("swapping the variants negates the difference, and the p-value stays between 0 and 1 for up to 1,000 pairs", () => {
   const value = fc.integer({ min: -50, max: 50 });
   fc.assert(
     fc.property(fc.array(fc.tuple(value, value), { minLength: 2, maxLength: 1_000 }), (pairs) => {

@@ -1,10 +1,14 @@
+/** Tests the checker that limits a server's concurrent downloads per base directory. */
 import { expect, test } from "vitest";
 import { createPlaces } from "../../sim/oracle/places.ts";
 import { saidOf } from "./told.ts";
 
 const HALF_SECOND = 500_000;
 
-/** Marks of one server, half a second apart, each with the last part of its path. */
+/**
+ * Returns a function that feeds the checker one server's trace events, half a second apart. Each event is given with
+ * its image name.
+ */
 function said(...marks: readonly (readonly [mark: string, name: string])[]): () => void {
   const places = createPlaces({ ofBaseMax: 2, idleMs: 60_000 });
   return () => {
@@ -18,7 +22,7 @@ const learnt = (name: string): readonly (readonly [string, string])[] => [
   ["download_started", name],
 ];
 
-test("a server that fetches more images of one directory than it may is found", () => {
+test("detects a server that exceeds the limit on concurrent downloads for one directory", () => {
   expect(said(...learnt("a"), ...learnt("b"))).not.toThrow();
   expect(said(...learnt("a"), ...learnt("b"), ...learnt("c"))).toThrow(
     "n1 downloads 3 images of /site/ at once",
@@ -26,11 +30,11 @@ test("a server that fetches more images of one directory than it may is found", 
   expect(said(...learnt("a"), ...learnt("b"), ["download_done", "a"], ...learnt("c"))).not.toThrow();
 });
 
-test("a newer version takes the place of the one that it replaces", () => {
+test("a newer version reuses the download slot of the version that it supersedes", () => {
   expect(said(...learnt("a"), ...learnt("b"), ["download_superseded", "b"], ...learnt("b"))).not.toThrow();
 });
 
-test("uploads of clients need no place, nor does a version of another server that replaces one", () => {
+test("client uploads do not count against the download limit, nor do peer versions that replace them", () => {
   const uploaded = ["download_started", "c"] as const;
   expect(said(...learnt("a"), ...learnt("b"), uploaded)).not.toThrow();
   expect(

@@ -1,3 +1,4 @@
+/** Tests the coverage of the scenario generator. A cell is a combination of a fault and a server phase. */
 import { expect, test } from "vitest";
 import { CELLS } from "../../sim/script/kinds.ts";
 import { AIMS_MAX, aimOf } from "../../sim/plan/aim.ts";
@@ -5,7 +6,7 @@ import { planScript } from "../../sim/plan/plan.ts";
 import { contentBlocks, contentOf } from "../../sim/disk/content.ts";
 import { deedOf, type UploadVerb } from "../../sim/script/script.ts";
 
-test("a few hundred seeds aim at every cell that is aimed at, and so does each shard of them", () => {
+test("a few hundred seeds target every fault and phase combination, even within a single shard", () => {
   const aimsOf = (seeds: readonly number[]): ReadonlySet<string> =>
     new Set(seeds.flatMap((seed) => Array.from({ length: AIMS_MAX }, (_, nth) => aimOf(seed, nth))));
   const all = aimsOf(Array.from({ length: 2_000 }, (_, at) => at));
@@ -16,7 +17,7 @@ test("a few hundred seeds aim at every cell that is aimed at, and so does each s
     expect(aimsOf(Array.from({ length: 400 }, (_, at) => shard + 4 * at)).size).toBe(all.size);
 });
 
-test("where images are removed, the cells of removal are aimed at", () => {
+test("scenarios with auto-clean target faults in the removal and garbage collection phases", () => {
   const aims = Array.from({ length: 150 }, (_, at) =>
     [0, 1, 2].map((nth) => aimOf(8 * at, nth, true)),
   ).flat();
@@ -28,7 +29,7 @@ test("where images are removed, the cells of removal are aimed at", () => {
     expect(aims).toContain(cell);
 });
 
-test("no fault comes before the servers have talked", () => {
+test("generated scenarios inject no fault during the first second", () => {
   const harmless = ["rate", "config", "disable", "secure"];
   for (let seed = 0; seed < 300; seed++) {
     const faults = planScript(seed).lines.filter(({ verb }) => !harmless.includes(deedOf(verb).kind));
@@ -36,7 +37,7 @@ test("no fault comes before the servers have talked", () => {
   }
 });
 
-test("some runs have images of hundreds of blocks, of many files, of empty ones, and other bounds than usual", () => {
+test("generated scenarios include large images, many files, empty files and non-default limits", () => {
   const scripts = Array.from({ length: 600 }, (_, seed) => planScript(seed));
   const uploads = scripts.map(({ lines }) =>
     lines.flatMap(({ verb }) => (verb.kind === "upload" ? [verb] : [])),

@@ -1,3 +1,4 @@
+/** Tests the simulated CPU cost of handling messages. */
 import { expect, test } from "vitest";
 import { parseArguments } from "../../sim/cli/commands.ts";
 import { createFastCrypto } from "../../sim/cli/fast-crypto.ts";
@@ -8,7 +9,7 @@ import { kernelCast } from "../../sim/run/cast.ts";
 import { createProcessor, MEGABYTE_MICROS } from "../../sim/world/processor.ts";
 import { createTimeline, SECOND } from "../../sim/world/timeline.ts";
 
-test("a processor takes one message after the other, each for its price", () => {
+test("the simulated CPU handles messages one at a time, charging a cost per message and per byte", () => {
   const timeline = createTimeline();
   const processor = createProcessor(timeline, { message: 100, megabyte: 2_000 });
   const done: string[] = [];
@@ -22,19 +23,16 @@ test("a processor takes one message after the other, each for its price", () => 
   expect(processor.spent()).toBe(1_300);
 });
 
-test.each([runSwarm, runModel])(
-  "a swarm is no faster than the processors of its servers: %#",
-  async (run) => {
-    const prices = { message: 100, megabyte: 500_000 };
-    const options = { seed: 1, servers: 3, bytes: 1e6, bitsPerSecond: 1e9, prices };
-    const { seconds, work } = run(options, kernelCast, createCrypto(await createFastCrypto()));
-    expect(work).toBeGreaterThan(3 * 500_000);
-    expect(seconds).toBeGreaterThan(0.5);
-    expect(seconds).toBeLessThan(1.5);
-  },
-);
+test.each([runSwarm, runModel])("the servers' CPU cost limits how fast an image spreads: %#", async (run) => {
+  const prices = { message: 100, megabyte: 500_000 };
+  const options = { seed: 1, servers: 3, bytes: 1e6, bitsPerSecond: 1e9, prices };
+  const { seconds, work } = run(options, kernelCast, createCrypto(await createFastCrypto()));
+  expect(work).toBeGreaterThan(3 * 500_000);
+  expect(seconds).toBeGreaterThan(0.5);
+  expect(seconds).toBeLessThan(1.5);
+});
 
-test("the prices of a swarm are options", () => {
+test("the swarm command parses its CPU cost options", () => {
   const prices = { message: 0, megabyte: MEGABYTE_MICROS };
   expect(parseArguments(["swarm", "--message", "0us"])).toMatchObject({ asked: { prices } });
   const what = "--megabyte 3 is not a time from 0us to 100ms";

@@ -1,4 +1,7 @@
-/** The simulator as a program, packed once for a test file, as `npm run sim` packs it: each start is then a short one. */
+/**
+ * Runs the simulator's command line from tests. The simulator is bundled once per test file, as `npm run sim` does, so
+ * that each start is fast.
+ */
 import { spawn } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, vi } from "vitest";
@@ -10,11 +13,11 @@ const MAIN = new URL("../../sim/main.ts", import.meta.url);
 export type Ended = { readonly code: number | null; readonly out: string; readonly err: string };
 export type Simulator = {
   readonly sim: (...words: readonly string[]) => Promise<Ended>;
-  /** The same with something on its standard input. */
+  /** Runs the simulator with `input` on its stdin. */
   readonly fed: (input: string, ...words: readonly string[]) => Promise<Ended>;
 };
 
-/** A command in this process, which may keep its workers from one command to the next. */
+/** Runs a simulator command in the current process, which lets consecutive commands reuse their workers. */
 export async function simHere(...words: readonly string[]): Promise<Ended> {
   const [out, err] = [process.stdout, process.stderr].map((stream) =>
     vi.spyOn(stream, "write").mockReturnValue(true),
@@ -27,7 +30,7 @@ export async function simHere(...words: readonly string[]): Promise<Ended> {
   }
 }
 
-/** For the tests of the file that calls it. */
+/** Registers hooks that bundle the simulator for the calling test file, and returns functions that run it. */
 export function simulator(): Simulator {
   let packed: Packed | null = null;
   beforeAll(async () => {
@@ -36,7 +39,7 @@ export function simulator(): Simulator {
   afterAll(() => packed?.remove());
 
   async function fed(input: string, ...words: readonly string[]): Promise<Ended> {
-    if (packed === null) throw new Error("tests run after it is packed");
+    if (packed === null) throw new Error("the simulator must be bundled before tests run");
     const child = spawn(process.execPath, [...PACKED_FLAGS, fileURLToPath(packed.program), ...words]);
     let out = "";
     let err = "";

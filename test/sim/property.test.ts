@@ -1,4 +1,4 @@
-/** A property of fast-check that fails ends in a script, which fails in the same way. */
+/** Tests that a failing fast-check property yields a script that reproduces the failure. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { counterexampleOf, scriptProperty } from "../../sim/check/property.ts";
@@ -9,7 +9,7 @@ import { toyCast } from "../../sim/examples/toy-cluster.ts";
 
 const BOUNDS = { nodesMax: 3, linesMax: 4, lengthMs: 5_000 };
 
-test("the message of a counterexample has its script, which fails as the property did", () => {
+test("a counterexample's message contains a script that reproduces the same failure", () => {
   const cast = toyCast("no_gossip");
   const found = counterexampleOf(cast, { runs: 100, seed: 1, bounds: BOUNDS });
   if (found === null) throw new Error("the bug was not found");
@@ -17,12 +17,12 @@ test("the message of a counterexample has its script, which fails as the propert
   if (!parsed.ok) throw new Error(parsed.what);
   expect(parsed.script).toEqual(found.script);
   expect(runScript(parsed.script, cast).failure?.code).toBe(found.failure.code);
-  // As it is printed by an assertion of fast-check itself, too.
+  // The error that fast-check itself throws must also contain the script.
   expect(() => fc.assert(scriptProperty(cast, { bounds: BOUNDS }), { numRuns: 100, seed: 1 })).toThrow(
     `Counterexample: [\n${printScript(found.script)}]`,
   );
 });
 
-test("without a bug there is none", () => {
+test("finds no counterexample for a correct protocol", () => {
   expect(counterexampleOf(toyCast("none"), { runs: 20, seed: 1, bounds: BOUNDS })).toBeNull();
 });

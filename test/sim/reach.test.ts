@@ -1,3 +1,4 @@
+/** Tests the kernel code coverage that the simulator collects from V8. */
 import { existsSync, readFileSync } from "node:fs";
 import { transformSync } from "esbuild";
 import { expect, test } from "vitest";
@@ -27,7 +28,7 @@ const { code, map } = transformSync(SOURCE, {
   sourcefile: "kernel/x.ts",
 });
 
-/** A range of the program, from the words at its begin to those at its end. */
+/** Builds a V8 coverage range from the first occurrence of `from` to the end of the following `to`. */
 function range(from: string, to: string, count: number): Covered[number]["ranges"][number] {
   const startOffset = code.indexOf(from);
   return { startOffset, endOffset: code.indexOf(to, startOffset) + to.length, count };
@@ -44,7 +45,7 @@ const before: Covered = [
   { functionName: "second", ranges: [second] },
 ];
 
-test("a campaign names the functions it never entered, and the branches of the others", () => {
+test("reports the functions that were never called, and the untaken branches of the others", () => {
   const reached = createReached(code, map);
   reached.add(before);
   expect(reached.reach()).toEqual({
@@ -58,13 +59,13 @@ test("a campaign names the functions it never entered, and the branches of the o
   });
 });
 
-test("the function in which the program begins a file is not one of the kernel", () => {
+test("does not count the bundler's module wrapper as a kernel function", () => {
   const reached = createReached(code, map);
   reached.add([{ functionName: "kernel/x.ts", ranges: [whole] }, ...before.slice(1)]);
   expect(reached.reach().entered).toEqual([]);
 });
 
-test("one worker is enough to have entered a function or taken a branch", () => {
+test("counts a function or branch as covered if any worker reached it", () => {
   const reached = createReached(code, map);
   const inner = range("(each) => -each", "-each", 0);
   reached.add(before);
@@ -80,7 +81,7 @@ test("one worker is enough to have entered a function or taken a branch", () => 
   expect(neverTaken).toEqual([]);
 });
 
-test("a run of the simulator enters what it needs of the kernel, and the digest is that of a run without the count", async () => {
+test("collects kernel coverage from a real run without changing the run's digest", async () => {
   const script = "seed 1\ncluster 1\nat 500ms upload c1 /site/current #7 files=1 to n1\n";
   const task = { of: { script } };
   const names: string[] = [];
@@ -97,19 +98,19 @@ test("a run of the simulator enters what it needs of the kernel, and the digest 
   expect(never).toContain("kernel/assert.ts unreachable");
 });
 
-test("each function that is called out of reach is still in the kernel, and a test enters it", () => {
+test("every function listed as unreachable by the simulator still exists, and so does its test file", () => {
   expect(OUT_OF_REACH.length).toBeGreaterThan(20);
   for (const { file, names, reason, test: path } of OUT_OF_REACH) {
     if (path !== null) expect(existsSync(path), `${file}: ${path}`).toBe(true);
     expect(existsSync(file), `${file}: ${reason}`).toBe(true);
     const text = readFileSync(file, "utf8");
-    // V8 gives the fields of a class a name of its own.
+    // Skip the synthetic names that V8 gives to class field initialisers.
     for (const name of (names ?? []).filter((each) => !each.startsWith("<")))
       expect(text, `${file} has no ${name}`).toMatch(new RegExp(`\\b${name.replace("in ", "")}\\b`));
   }
 });
 
-test("a kind of script line that never met anything is named", () => {
+test("reports the kinds of script lines that never had an effect", () => {
   expect(kindsOf("at 1500ms when n1 cleaning nth=2 call=sync:3 +5ms fail n1 sync io count=2")).toEqual([
     "when cleaning",
     "fail sync io",

@@ -1,4 +1,4 @@
-/** Results of shards: whichever way they are put together, the same comes out. */
+/** Tests merging the results of simulation shards. The outcome must not depend on the order or grouping. */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -11,7 +11,7 @@ import { mergeReach, mergeResults, readResults, writeLines } from "../../sim/cli
 import { CELLS, FAULT_NAMES } from "../../sim/script/kinds.ts";
 
 const count = fc.integer({ min: 1, max: 9 });
-/** Equal seeds have equal results, as a run of them has. */
+/** Generates an arbitrary result that depends only on the seed, as the result of a real run does. */
 function resultOf(seed: number): Result {
   const [result] = fc.sample(
     fc.record<Result>({
@@ -31,7 +31,7 @@ function resultOf(seed: number): Result {
     }),
     { numRuns: 1, seed },
   );
-  if (result === undefined) throw new Error("one is drawn");
+  if (result === undefined) throw new Error("the sample must contain one result");
   return result;
 }
 
@@ -39,7 +39,7 @@ const shard = fc
   .array(fc.integer({ min: 1, max: 40 }), { maxLength: 12 })
   .map((seeds) => seeds.map(resultOf));
 
-test("shards are merged in any order and grouping, and more than once", () => {
+test("merging shard results is commutative, associative and idempotent", () => {
   fc.assert(
     fc.property(shard, shard, shard, (a, b, c) => {
       const all = mergeResults([...a, ...b, ...c]);
@@ -47,7 +47,7 @@ test("shards are merged in any order and grouping, and more than once", () => {
       expect(mergeResults([...a, ...mergeResults([...b, ...c])])).toEqual(all);
       expect(mergeResults([...c, ...b, ...a])).toEqual(all);
       expect(mergeResults([...all, ...all, ...b])).toEqual(all);
-      // Marks, cells and failures are sums over these, so that what is said of them is the same, too.
+      // The reports are sums over the merged results, so they must be identical too.
       expect(describeHunt(mergeResults([...all, ...c]), null)).toBe(describeHunt(all, null));
       expect(describeMap(mergeResults([...b, ...all]))).toBe(describeMap(all));
     }),
@@ -55,10 +55,10 @@ test("shards are merged in any order and grouping, and more than once", () => {
   );
 });
 
-test("a function counts as entered when one campaign has entered it", async () => {
+test("merged coverage counts a function as covered if any shard called it", async () => {
   const at = (line: number, name: string) => ({ file: "kernel/x.ts", line, name });
   const [outer, inner, other] = [at(1, "outer"), at(2, "in outer"), at(9, "other")];
-  // The first campaign knows nothing of what is inside a function that it never entered.
+  // The first shard never called `outer`, so it does not know about the function nested in it.
   const first = { functions: 2, entered: [other], neverEntered: [outer], neverTaken: [] };
   const second = { functions: 3, entered: [outer], neverEntered: [inner, other], neverTaken: [] };
   const merged = { functions: 3, entered: [outer, other], neverEntered: [inner], neverTaken: [] };
@@ -84,13 +84,13 @@ test("a function counts as entered when one campaign has entered it", async () =
   }
 });
 
-test("one seed with two digests is no result", () => {
+test("rejects results that have two different digests for the same seed", () => {
   expect(() => mergeResults([resultOf(1), { ...resultOf(1), digest: "another" }])).toThrow(
     "seed 1 has two digests",
   );
 });
 
-test("a map names the cells that were never seen", () => {
+test("the coverage map lists the fault and phase combinations that never occurred", () => {
   const result = { ...resultOf(1), cells: { "crash_weak committing": 3 } };
   const text = describeMap([result]);
   expect(text).toMatch(new RegExp(`1 seeds; 1 of ${CELLS.length} cells seen`));

@@ -1,4 +1,7 @@
-/** A server ends at any moment of a rollback, killed or without power, and all servers have one version afterwards. */
+/**
+ * Kills a server, or cuts its power, at successive points during a rollback. All servers must end up with the same
+ * version.
+ */
 import { expect, test } from "vitest";
 import { createFastCrypto } from "../../sim/cli/fast-crypto.ts";
 import { createCrypto } from "../../sim/digest/crypto.ts";
@@ -8,7 +11,7 @@ import { parseScript } from "../../sim/script/parse.ts";
 
 const BACK_MS = 5_000;
 const STEP_US = 7_300;
-const LENGTH_US = 60_000; // a rollback without a fault is over by then
+const LENGTH_US = 60_000; // A fault-free rollback finishes within this time.
 
 function scriptAt(us: number, host: string, disk: string): string {
   return `seed 1
@@ -21,23 +24,27 @@ at 7s start ${host}
 `;
 }
 
-test.each(["kept", "weak"])("disk=%s", { timeout: 120_000 }, async (disk) => {
-  const crypto = createCrypto(await createFastCrypto());
-  let cut = 0;
-  for (const host of ["n1", "n2"])
-    for (let us = 0; us < LENGTH_US; us += STEP_US) {
-      const text = scriptAt(us, host, disk);
-      const parsed = parseScript(text);
-      if (!parsed.ok) throw new Error(parsed.what);
-      let linked = 0;
-      const { failure } = runScript(parsed.script, kernelCast, {
-        crypto,
-        marked(_, mark, fields) {
-          if (mark === "download_done" && Number(fields["linked_bytes"]) > 0) linked += 1;
-        },
-      });
-      expect(failure, text).toBeNull();
-      if (linked < 3) cut += 1;
-    }
-  expect(cut).toBeGreaterThan(0);
-});
+test.each(["kept", "weak"])(
+  "the cluster converges when a server crashes with disk=%s at any point during a rollback",
+  { timeout: 120_000 },
+  async (disk) => {
+    const crypto = createCrypto(await createFastCrypto());
+    let cut = 0;
+    for (const host of ["n1", "n2"])
+      for (let us = 0; us < LENGTH_US; us += STEP_US) {
+        const text = scriptAt(us, host, disk);
+        const parsed = parseScript(text);
+        if (!parsed.ok) throw new Error(parsed.what);
+        let linked = 0;
+        const { failure } = runScript(parsed.script, kernelCast, {
+          crypto,
+          marked(_, mark, fields) {
+            if (mark === "download_done" && Number(fields["linked_bytes"]) > 0) linked += 1;
+          },
+        });
+        expect(failure, text).toBeNull();
+        if (linked < 3) cut += 1;
+      }
+    expect(cut).toBeGreaterThan(0);
+  },
+);

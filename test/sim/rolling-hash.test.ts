@@ -1,3 +1,4 @@
+/** Tests the hash from which the digest of a simulated run is computed. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { createRollingHash } from "../../sim/digest/rolling-hash.ts";
@@ -8,7 +9,7 @@ const digestOf = (...values: readonly unknown[]): string => {
   return hash.digest();
 };
 
-test("values that differ in kind, content, order or nesting have other digests", () => {
+test("values that differ in type, content, order or nesting have different digests", () => {
   const values: readonly unknown[] = [
     0,
     1,
@@ -50,7 +51,7 @@ test("values that differ in kind, content, order or nesting have other digests",
   expect(digestOf([1], 2)).not.toBe(digestOf([1, 2]));
 });
 
-test("each byte of a long array counts, wherever the array lies in memory", () => {
+test("every byte of a long array affects the digest, and its memory alignment does not", () => {
   fc.assert(
     fc.property(
       fc.oneof(fc.integer({ min: 60, max: 70 }), fc.integer({ min: 2_000, max: 2_100 })),

@@ -1,3 +1,4 @@
+/** Tests parsing and printing of simulator scripts. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { arbitraryScript } from "../../sim/check/arbitrary.ts";
@@ -81,7 +82,7 @@ at 22s when n1 committing nth=2 call=sync:3 +5ms rot n2 images nth=3
 at 22s when n2 running call=*:30 fail n2 rename no_space count=1
 `;
 
-test("every verb is printed as it is written", () => {
+test("a script that uses every verb prints back exactly as it was written", () => {
   const parsed = parseScript(EXAMPLE);
   expect(parsed).toMatchObject({ ok: true });
   expect(parsed.ok && printScript(parsed.script)).toBe(EXAMPLE);
@@ -90,7 +91,7 @@ test("every verb is printed as it is written", () => {
   expect(rules.ok && printScript(rules.script)).toBe(cleaned);
 });
 
-test("a bound of the kernel is set in the line of the cluster, by its own name", () => {
+test("the cluster line can set a kernel limit by name", () => {
   const text = "seed 1\ncluster 2 levels=1 append=no disk=weak gossipFanout=2 scrubEveryMs=5000\n";
   const parsed = parseScript(text);
   expect(parsed.ok && parsed.script.cluster.limits).toEqual({ gossipFanout: 2, scrubEveryMs: 5_000 });
@@ -98,7 +99,7 @@ test("a bound of the kernel is set in the line of the cluster, by its own name",
   expect(parseScript("cluster 2 gossipFan=2")).toMatchObject({ ok: false, line: 1 });
 });
 
-test("what is printed is parsed to the same script", () => {
+test("printing and then parsing a script returns the same script", () => {
   fc.assert(
     fc.property(arbitraryScript(), (script) => {
       expect(parseScript(printScript(script))).toEqual({ ok: true, script });
@@ -111,7 +112,7 @@ test("what is printed is parsed to the same script", () => {
   }
 });
 
-test("whatever is parsed is printed to something with the same meaning, and nothing else throws", () => {
+test("the parser never throws on random words, and any script that it accepts round-trips", () => {
   const word = fc.constantFrom(
     "at",
     "1s",
@@ -170,17 +171,17 @@ test.each([
   ["run 5s", "`until` and a time are missing"],
   ["cluster 3 hook-timeout=2s", "hook-timeout requires check or after"],
   ["cluster 3 check=never", "never is not one of yes"],
-])("a wrong line is named: %s", (line, what) => {
+])("reports the line number and reason for an invalid line: %s", (line, what) => {
   expect(parseScript(`// first\nseed 1\n\n${line}\n`)).toEqual({ ok: false, line: 4, what });
 });
 
-test("the lines that npm prints before a script are passed over", () => {
+test("ignores the banner lines that npm prints before a script", () => {
   expect(parseScript("\n> ciruela@1.0.0 sim\n> tsx sim/start.ts shrink\n\nseed 2\n")).toEqual(
     parseScript("seed 2"),
   );
 });
 
-test("a seed is one plan, and every kind of line is planned by some seed", () => {
+test("a seed always generates the same scenario, and 200 seeds cover every verb", () => {
   expect(planScript(5)).toEqual(planScript(5));
   expect(planScript(5)).not.toEqual(planScript(6));
   const kinds = new Set<string>();

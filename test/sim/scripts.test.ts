@@ -1,3 +1,4 @@
+/** Runs every regression script in `scripts/` against the real kernel, and checks the expectations in its comments. */
 import { readdirSync, readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { kernelCast } from "../../sim/run/cast.ts";
@@ -18,17 +19,20 @@ function scriptOf(text: string): Script {
 }
 
 /**
- * What the comment of a script says: trace marks, the number of paths whose winner no server can have any more, and `twice`
- * where two runs with other orders of the servers must be the same.
+ * Returns the values of a directive in a script's comments:
+ * - `seen` and `unseen` list trace events that must or must not occur.
+ * - `excused` is the number of paths whose newest version is no longer available on any server.
+ * - `runs: twice` requires the same result from a second run with the servers in another order.
  */
 function wordsOf(text: string, word: "seen" | "unseen" | "excused" | "runs"): readonly string[] {
   const lines = text.split("\n").filter((line) => line.startsWith(`// ${word}: `));
   return lines.flatMap((line) => line.split(" ").slice(2));
 }
 
-test.each(files)("%s keeps every promise", (name) => {
+test.each(files)("regression script %s violates no invariant", (name) => {
   const text = readFileSync(new URL(name, FOLDER), "utf8");
-  const twice = wordsOf(text, "runs").includes("twice"); // of whole plans `kernel.test.ts` compares two runs
+  // Opt-in, because `kernel.test.ts` already compares two runs of generated scenarios.
+  const twice = wordsOf(text, "runs").includes("twice");
   const finding = check(scriptOf(text), kernelCast, { crypto, twice, shrinkRunsMax: 0 });
   expect(finding.trouble).toBeNull();
   expect(finding.convergedAfter).not.toBeNull();

@@ -1,4 +1,4 @@
-/** Bits that a disk has lost, and files that another program has changed: found by reading, fetched again from others. */
+/** Tests that scrubbing detects bit rot and outside edits, and repairs the image by downloading it from a peer. */
 import { expect, test } from "vitest";
 import type { NodeState } from "../../kernel/node.ts";
 import type { RootName } from "../../kernel/storage/call.ts";
@@ -13,7 +13,7 @@ const IMAGES = "/srv/site" as RootName;
 const DB = "/var/db" as RootName;
 const HASTY = castWith({ scrubAfterMs: 5_000, scrubEveryMs: 20_000 });
 const UPLOAD = "at 500ms upload c1 /site/current #7 files=6 to n1";
-/** Nothing of it is done to anybody. */
+/** A no-op fault that only extends the run to 40 s. */
 const LATER = "at 40s slow n1 factor=1";
 
 function runOf(...lines: readonly string[]): {
@@ -31,7 +31,7 @@ function runOf(...lines: readonly string[]): {
   return { outcome, marks };
 }
 
-/** What each path holds, with its bytes. */
+/** Serialises a host's image tree, including file contents, for comparison. */
 function treeOf(outcome: Outcome, host: string): string {
   const tree = outcome.world.host(host)?.disk.tree(IMAGES) ?? new Map();
   return JSON.stringify(
@@ -42,7 +42,7 @@ function treeOf(outcome: Outcome, host: string): string {
   );
 }
 
-/** Bits of files of `current` that differ between two servers that have the same names there. */
+/** Counts the bits that differ in one host's `current` image between two runs. Both must have the same file names. */
 function bitsBetween(a: Outcome, b: Outcome, host: string): number {
   const [one, other] = [a, b].map(
     (each) =>
@@ -64,7 +64,7 @@ function bitsBetween(a: Outcome, b: Outcome, host: string): number {
 
 const onesOf = (byte: number): number => byte.toString(2).replaceAll("0", "").length;
 
-/** Indexes of a server, and what was set aside beside them. */
+/** Returns a server's index files, including quarantined copies. */
 function indexesOf(outcome: Outcome, host: string): ReadonlyMap<string, Uint8Array> {
   const tree = outcome.world.host(host)?.disk.tree(DB) ?? new Map();
   return new Map(
@@ -79,7 +79,7 @@ function problemsOf(outcome: Outcome, host: string) {
   return [...(state?.problems.list ?? [])];
 }
 
-test.each(["rot", "edit"])("a bit that is changed by %s is found, and the image is as it was", (verb) => {
+test.each(["rot", "edit"])("scrub detects a bit flipped by the %s fault, and restores the image", (verb) => {
   const { outcome, marks } = runOf("cluster 3", UPLOAD, `at 3s ${verb} n2 images nth=1`, LATER);
   expect(outcome.faults[verb]).toBe(1);
   expect(marks.filter((mark) => mark === "n2 image_damaged")).toHaveLength(1);
@@ -88,8 +88,8 @@ test.each(["rot", "edit"])("a bit that is changed by %s is found, and the image 
   expect(marks.filter((mark) => mark === "n2 download_done")).toHaveLength(2);
 });
 
-test("a file that two images share is mended in both, and they go on sharing the others", () => {
-  // The second has the files of the first, and links them.
+test("repairs a corrupted file that two images share, and keeps their other files hard-linked", () => {
+  // The second image has the same files as the first, so the server hard-links them.
   const { outcome, marks } = runOf(
     "cluster 3",
     UPLOAD,
@@ -106,11 +106,12 @@ test("a file that two images share is mended in both, and they go on sharing the
       : [],
   );
   expect(shared.length).toBeGreaterThan(2);
-  // The mended one is later than what each path has shown, and they have shown different times.
+  // Only the repaired file is no longer shared: each copy needs a modification time later than its path last had, and
+  // those times differ.
   expect(shared.filter((isShared) => !isShared)).toHaveLength(1);
 });
 
-test("a rotten index is found, fetched again, and like that of the others", () => {
+test("scrub detects a corrupted index, quarantines it and downloads it again", () => {
   const { outcome, marks } = runOf("cluster 3", UPLOAD, "at 3s rot n2 indexes nth=0", LATER);
   expect(outcome.faults["rot"]).toBe(1);
   expect(marks.filter((mark) => mark.endsWith("image_damaged"))).toEqual(["n2 image_damaged"]);
@@ -123,7 +124,7 @@ test("a rotten index is found, fetched again, and like that of the others", () =
   expect(problemsOf(outcome, "n2")).toEqual([]);
 });
 
-test("where no other server has it, its bytes stay, and status says so", () => {
+test("keeps a corrupted image and reports a problem when no peer has a good copy", () => {
   const { outcome, marks } = runOf(
     "cluster 1",
     UPLOAD,
@@ -142,7 +143,7 @@ test("where no other server has it, its bytes stay, and status says so", () => {
   ]);
 });
 
-test("one that cannot be mended keeps no other from being read, or mended", () => {
+test("an unrepairable image does not prevent other images from being scrubbed and repaired", () => {
   const { outcome, marks } = runOf(
     "cluster 2",
     "at 500ms upload c1 /site/a #7 files=6 to n1",

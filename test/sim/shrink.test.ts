@@ -1,3 +1,4 @@
+/** Tests the shrinker, which reduces a failing script to a minimal one. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { arbitraryScript } from "../../sim/check/arbitrary.ts";
@@ -6,11 +7,11 @@ import { shrinkScript } from "../../sim/check/shrink.ts";
 
 const crashes = ({ lines }: Script): number => lines.filter(({ verb }) => verb.kind === "crash").length;
 
-test("what is left fails, and no line can go", () => {
+test("the shrunk script still fails and contains only the lines needed to fail", () => {
   let shrunk = 0;
   fc.assert(
     fc.property(arbitraryScript(), (script) => {
-      // Stands for a bug that needs two crashes and two servers.
+      // Models a bug that needs two crashes and two servers.
       const fails = (each: Script): boolean => crashes(each) >= 2 && each.cluster.nodes >= 2;
       if (!fails(script)) return;
       shrunk += 1;
@@ -25,7 +26,7 @@ test("what is left fails, and no line can go", () => {
   expect(shrunk).toBeGreaterThan(10);
 });
 
-test("a line that became useless with fewer servers goes, too", () => {
+test("removes lines that become unnecessary once the cluster has been shrunk", () => {
   const lines = Array.from({ length: 5 }, () => ({ at: 0, verb: { kind: "pause" as const, host: "n1" } }));
   const script: Script = { seed: 1, cluster: { nodes: 4, levels: 1, append: false, disk: "weak" }, lines };
   const fails = (each: Script): boolean => each.lines.length >= Math.min(each.cluster.nodes, 3);
@@ -34,7 +35,7 @@ test("a line that became useless with fewer servers goes, too", () => {
   expect(smaller.lines).toHaveLength(1);
 });
 
-test("of other bounds only those stay that are needed", () => {
+test("keeps only the limit overrides that are needed to reproduce the failure", () => {
   const limits = { gossipFanout: 2, blocksTogether: 1, scrubBlocks: 1 };
   const cluster = { nodes: 1, levels: 1, append: false, disk: "weak" as const, limits };
   const fails = (each: Script): boolean => each.cluster.limits?.blocksTogether === 1;
@@ -43,7 +44,7 @@ test("of other bounds only those stay that are needed", () => {
   });
 });
 
-test("it tries no more often than it may", () => {
+test("stops shrinking after the maximum number of runs", () => {
   let runs = 0;
   const lines = Array.from({ length: 50 }, (_, at) => ({ at, verb: { kind: "pause" as const, host: "n1" } }));
   const script: Script = { seed: 1, cluster: { nodes: 3, levels: 1, append: false, disk: "weak" }, lines };

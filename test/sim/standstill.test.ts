@@ -1,4 +1,7 @@
-/** Firewalls, tunnels and frozen disks: what passes, and that a server without an image tells the reason. */
+/**
+ * Tests firewalls, MTU black holes and frozen disks: which of them block a download, and that the affected servers
+ * report the cause.
+ */
 import { expect, test } from "vitest";
 import { kernelCast } from "../../sim/run/cast.ts";
 import { createFastCrypto } from "../../sim/cli/fast-crypto.ts";
@@ -9,7 +12,10 @@ import { runScript } from "../../sim/run/run.ts";
 const crypto = createCrypto(await createFastCrypto());
 const UPLOAD = "at 5s upload c1 /site/a #1 files=3 bytes=90000 to n1";
 
-/** The fault lasts until second 50. What each server had told of by then, and when n3 had the image. */
+/**
+ * Injects `fault` until second 50. Returns the problems that the servers reported before then, and the time at which n3
+ * had the image.
+ */
 function runOf(fault: string): {
   readonly told: readonly string[];
   readonly doneAt: number;
@@ -18,7 +24,7 @@ function runOf(fault: string): {
   if (!parsed.ok) throw new Error(parsed.what);
   const told = new Set<string>();
   let doneAt = 0;
-  let now = (): number => 0; // in seconds
+  let now = (): number => 0; // Returns the simulated time in seconds.
   const outcome = runScript(parsed.script, kernelCast, {
     crypto,
     built: ({ timeline }) => void (now = () => timeline.now() / 1e6),
@@ -31,7 +37,10 @@ function runOf(fault: string): {
   return { told: [...told].toSorted((a, b) => (a < b ? -1 : 1)), doneAt };
 }
 
-/** Five seconds here are five minutes elsewhere, in which the second problem takes the place of the first. */
+/**
+ * The problems expected when connections are blocked. Each server reports two, because the test shortens the
+ * five-minute stall timeout to five seconds, after which the second problem replaces the first.
+ */
 const EACH = ["n1", "n2", "n3"].flatMap((host) => [
   `${host} connections of`,
   `${host} ${host === "n3" ? "network" : "peer"}`,
@@ -42,14 +51,20 @@ test.each([
   ["cut *>n3 only=connections", EACH],
   ["cut *>n3 only=large", ["n3 connections of", "n3 download"]],
   ["freeze n3 for=46s", ["n3 frozen disk the"]],
-])("%s: the image comes when that is over, and until then the reason is told", (fault, expected) => {
-  const { told, doneAt } = runOf(fault);
-  expect(told).toEqual(expected);
-  expect(doneAt).toBeGreaterThan(49);
-});
+])(
+  "during `%s` the servers report the cause of the stall, and the image arrives once the fault ends",
+  (fault, expected) => {
+    const { told, doneAt } = runOf(fault);
+    expect(told).toEqual(expected);
+    expect(doneAt).toBeGreaterThan(49);
+  },
+);
 
-test.each(["cut n3 * only=datagrams", "cut n3>* only=large"])("%s keeps no image from a server", (fault) => {
-  const { told, doneAt } = runOf(fault);
-  expect(told).toEqual([]);
-  expect(doneAt).toBeLessThan(10);
-});
+test.each(["cut n3 * only=datagrams", "cut n3>* only=large"])(
+  "`%s` does not delay the image or cause a problem report",
+  (fault) => {
+    const { told, doneAt } = runOf(fault);
+    expect(told).toEqual([]);
+    expect(doneAt).toBeLessThan(10);
+  },
+);

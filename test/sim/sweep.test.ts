@@ -1,4 +1,7 @@
-/** The sweep of crash points: that it comes to all of them, to all that a cut may leave, and that it would see a bug. */
+/**
+ * Tests the crash-point sweep: it must visit every crash point and every disk state that a power cut can leave, and it
+ * must detect storage bugs.
+ */
 import { describe, expect, test } from "vitest";
 import type { FileName, Handle } from "../../kernel/storage/call.ts";
 import { bytesOf, type ByteString } from "../../kernel/text.ts";
@@ -11,7 +14,7 @@ import { sweepKills, sweepStory } from "../../sim/sweep/sweep.ts";
 
 const bytes = (text: string): Uint8Array => bytesOf(text as ByteString);
 
-/** Stories of images with links, empty files and folders. */
+/** Scenarios whose images contain symlinks, empty files and directories. */
 const VARIED = ["varied upload", "varied replace"];
 
 function storyOf(name: string): Story {
@@ -20,7 +23,7 @@ function storyOf(name: string): Story {
   return found;
 }
 
-describe("what a cut may leave", () => {
+describe("disk states after a power cut", () => {
   const namesLeft = (disk: SimDisk, how: CrashModel): readonly string[] => {
     const seen = [...everyCut(disk, how, "test")].map((image) => {
       const left = newDisk(how);
@@ -36,7 +39,7 @@ describe("what a cut may leave", () => {
     return names.map((name) => disk.perform({ call: "create_file", dir, name: name as FileName }) as Handle);
   };
 
-  test("is every subset of names, or every beginning of them", () => {
+  test("any subset of unsynced file names survives in the weak model, and any prefix in the ordered model", () => {
     const weak = newDisk("weak");
     create(weak, "a", "b", "c");
     expect(namesLeft(weak, "weak")).toEqual(["", "a=", "a= b=", "a= b= c=", "a= c=", "b=", "b= c=", "c="]);
@@ -44,7 +47,7 @@ describe("what a cut may leave", () => {
     expect(namesLeft(weak, "ordered")).toEqual(["", "a=", "a= b=", "a= b= c="]);
   });
 
-  test("is of a file nothing, some of its writes, zeros or all; and nothing else where it was synced", () => {
+  test("an unsynced file may be empty, partly written, zeroed or complete, but a synced file is always complete", () => {
     const disk = newDisk("weak");
     const [handle] = create(disk, "a");
     if (handle === undefined) throw new Error("no file");
@@ -60,7 +63,7 @@ describe("what a cut may leave", () => {
     expect(disk.unsynced()).toBe(0);
   });
 
-  test("leaves the disk as it is, and is told apart by what is on it", () => {
+  test("enumerating crash states leaves the disk unchanged, and gives each state a distinct key", () => {
     const disk = newDisk("weak");
     create(disk, "a", "b");
     const keys = new Set([...everyCut(disk, "weak", "test")].map(keyOf));
@@ -69,9 +72,9 @@ describe("what a cut may leave", () => {
   });
 });
 
-describe.each(["weak", "ordered"] as const)("with %s directories every point of", (how) => {
+describe.each(["weak", "ordered"] as const)("crash-point sweep with %s directory semantics", (how) => {
   test.each(["upload", "removal"])(
-    "%s is cut at, and cut again in the start, and nothing is wrong",
+    "%s recovers from a power cut at every point, and from a second one during recovery",
     (name) => {
       const { points, covered, subsets, states, again, unanswered, wrong } = sweepStory(storyOf(name), how);
       expect(wrong).toEqual([]);
@@ -84,7 +87,7 @@ describe.each(["weak", "ordered"] as const)("with %s directories every point of"
   );
 
   test.each(["append", "replace", ...VARIED, "foreign tree"])(
-    "%s survives some cuts, also in the start",
+    "%s recovers from sampled power cuts, including during recovery",
     (name) => {
       const { points, covered, again, unanswered, wrong } = sweepStory(storyOf(name), how, { draws: 2 });
       expect(wrong).toEqual([]);
@@ -95,14 +98,17 @@ describe.each(["weak", "ordered"] as const)("with %s directories every point of"
   );
 });
 
-test.each(VARIED)("%s survives a kill before each change, a start, and a power cut after its end", (name) => {
-  const { points, wrong } = sweepKills(storyOf(name), "weak");
-  expect(wrong).toEqual([]);
-  expect(points).toBeGreaterThan(40);
-});
+test.each(VARIED)(
+  "%s survives a process kill before each disk change, followed by a restart and a power cut",
+  (name) => {
+    const { points, wrong } = sweepKills(storyOf(name), "weak");
+    expect(wrong).toEqual([]);
+    expect(points).toBeGreaterThan(40);
+  },
+);
 
-// With a fault, also one that changes nothing, starts are not cut again.
-test("a version that is made of a spare survives each cut", { timeout: 120_000 }, () => {
+// Passing any `fault`, even a no-op, turns off the second power cut during recovery.
+test("an update that reuses a spare tree survives a power cut at every point", { timeout: 120_000 }, () => {
   const { points, covered, wrong } = sweepStory(storyOf("made of a spare"), "ordered", {
     fault: (disk) => disk,
   });
@@ -110,12 +116,13 @@ test("a version that is made of a spare survives each cut", { timeout: 120_000 }
   expect(covered).toBe(points);
 });
 
-test("each sync left out, and each two steps of an order swapped, is found in some story", {
+test("the sweep detects every omitted sync and every swap of two ordered steps in some scenario", {
   timeout: 240_000,
 }, () => {
   const stories = STORIES.filter(({ name, isLarge }) => isLarge !== true || VARIED.includes(name));
   const found = findBugs(stories, undefined, { draws: 10 });
   const missed = [...found].filter(([, by]) => by === null).map(([bug]) => bug);
-  expect(missed).toEqual(["without sync of /images/group/.tmp.app/in/side/empty"]); // an empty folder has nothing to lose
+  // An empty directory has no entries to lose, so this sync has no observable effect.
+  expect(missed).toEqual(["without sync of /images/group/.tmp.app/in/side/empty"]);
   expect(found.size).toBeGreaterThan(70);
 });

@@ -1,4 +1,4 @@
-/** What a judge is told, for tests of single judges: of n1, where nothing is in doubt. */
+/** Builds inputs for unit tests of individual oracle checkers. By default they come from a fault-free server n1. */
 import type { Said, Step } from "../../sim/oracle/judge.ts";
 import type { Site } from "../../sim/oracle/trees.ts";
 

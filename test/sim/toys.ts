@@ -1,4 +1,4 @@
-/** Machines of a few lines, to see what the simulated world does to any machine. */
+/** Minimal state machines for testing the simulated network, disks and clocks without the real kernel. */
 import type { Machine } from "../../adapters/port.ts";
 import type { Effect } from "../../kernel/effect.ts";
 import type { Event } from "../../kernel/event.ts";
@@ -20,7 +20,9 @@ export const textOf = (of: Uint8Array): string => Buffer.from(of).toString();
 export type Heard = { readonly at: Now; readonly event: Event };
 export type Reaction = (event: Event, now: Now) => readonly Effect[];
 
-/** Does what `react` says, keeps what it heard, and rings at `wakeAt`. */
+/**
+ * Creates a state machine that handles events with `react`, records them in `heard`, and asks to be woken at `wakeAt`.
+ */
 export function toy(react: Reaction, heard: Heard[] = [], wakeAt: () => MonoMs = () => NEVER): Machine {
   return {
     step(event, now) {
@@ -35,7 +37,10 @@ export function processOf(machine: Machine, more: Partial<Process> = {}): Proces
   return { machine, programOf: counterProgram, events: [], listens: "at_once", ...more };
 }
 
-/** `save_transfer` and `delete_old` add one to a number on disk; anything else reads it. Both answer its bytes. */
+/**
+ * A storage routine for a counter on disk. `save_transfer` and `delete_old` increment it, and any other request reads
+ * it. Both return its bytes.
+ */
 export function counterProgram(request: DiskRequest): StorageProgram<DiskResult> {
   return request.kind === "save_transfer" || request.kind === "delete_old" ? add() : answer();
 }
@@ -61,7 +66,7 @@ export const COUNT: DiskRequest = {
   transfer: { fetched: ZERO, reused: ZERO, linked: ZERO, served: ZERO },
 };
 
-/** The same with a path of its own to lock. */
+/** Returns a request that increments the counter while locking a path of its own. */
 export const countAt = (number: number): DiskRequest => ({
   kind: "delete_old",
   place: { path: `/key/${number}` as VPath, root: ROOT },

@@ -1,9 +1,9 @@
-/** Computers that look only now and then what has come. */
+/** Tests simulated hosts that process their input in fixed ticks instead of immediately. */
 import { expect, test } from "vitest";
 import { createTimeline } from "../../sim/world/timeline.ts";
 import { createTurns } from "../../sim/world/turns.ts";
 
-test("what comes within a turn is taken at its end, one after the other, each by its own cause", () => {
+test("events that arrive during a tick run at its end, in submission order, and keep their own cause", () => {
   const timeline = createTimeline();
   const turns = createTurns(timeline, 1_000);
   const taken: unknown[] = [];
@@ -24,7 +24,9 @@ test("what comes within a turn is taken at its end, one after the other, each by
   ]);
 });
 
-/** How far a thread comes in steps of 100 µs before it has to wait, while something else is due at 250. */
+/**
+ * Returns how far a thread advances in steps of 100 µs before it must yield, while an unrelated event is due at 250 µs.
+ */
 function wayOf(length: number, planAt: number | null = null): number {
   const timeline = createTimeline();
   const turns = createTurns(timeline, length);
@@ -40,7 +42,7 @@ function wayOf(length: number, planAt: number | null = null): number {
   return way;
 }
 
-test("a thread goes on past what others do until its computer looks, and no further than to what it has planned", () => {
+test("a thread runs ahead of other events until the tick ends, but not past an event that it scheduled itself", () => {
   expect(wayOf(0)).toBe(200);
   expect(wayOf(1_000)).toBe(1_000);
   expect(wayOf(1_000, 400)).toBe(400);

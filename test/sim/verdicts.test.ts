@@ -1,3 +1,4 @@
+/** Tests the checker for a server's decisions to accept, supersede or reject uploads. */
 import { expect, test } from "vitest";
 import { createLedger } from "../../sim/oracle/ledger.ts";
 import type { Site, Trees } from "../../sim/oracle/trees.ts";
@@ -11,7 +12,10 @@ const EMPTY_DISK = {
   hasLost: () => false,
 } as unknown as Trees;
 
-/** Says that the first image, signed at 2,000, gives way on its way to another one, signed at `timestamp`. */
+/**
+ * Returns a function that reports that the download of an image signed at 2,000 was superseded by an image signed at
+ * `timestamp`.
+ */
 function supersededBy(timestamp: number): () => void {
   const ledger = createLedger();
   const images = [
@@ -41,12 +45,15 @@ function supersededBy(timestamp: number): () => void {
   };
 }
 
-test("a first download gives way to a newer image, and never to an older one", () => {
+test("a download may be superseded by a newer image, but never by an older one", () => {
   expect(supersededBy(3_000)).not.toThrow();
   expect(supersededBy(1_000)).toThrow("n1 took #2 at /site/current, while it had #1");
 });
 
-/** Says that a server refuses an image, `later` microseconds after the last client with the rest of the first one has ended. */
+/**
+ * Returns a function that reports a rejected upload, `later` microseconds after the last client of the path's
+ * unfinished download exited.
+ */
 function refusedAfter(later: number, isWhole: boolean): () => void {
   const ledger = createLedger();
   for (const [id, image] of ["aa", "bb"].entries()) {
@@ -64,7 +71,7 @@ function refusedAfter(later: number, isWhole: boolean): () => void {
   };
 }
 
-test("what no client or server has all of keeps its path for some seconds only", () => {
+test("a download that no client or server can complete may block its path for only a few seconds", () => {
   expect(refusedAfter(5_000_000, false)).not.toThrow();
   expect(refusedAfter(30_000_000, true)).not.toThrow();
   expect(refusedAfter(30_000_000, false)).toThrow("n1 refused #1 at /site/current");

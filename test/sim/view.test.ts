@@ -1,4 +1,4 @@
-/** What views show of a run: the parts that compute, without a browser. */
+/** Tests the logic behind the simulator's run viewer and text diagrams, without a browser. */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { kernelCast } from "../../sim/run/cast.ts";
@@ -37,14 +37,14 @@ at 900ms crash n2 disk=weak
 at 1500ms start n2
 `);
 
-describe("a recording", () => {
-  test("changes nothing of the run", () => {
+describe("recording a run for the viewer", () => {
+  test("recording a run does not change its digest", () => {
     for (const script of [planScript(5), SMALL]) {
       expect(record(script).digest).toBe(runScript(script, kernelCast, { crypto }).digest);
     }
   });
 
-  test("of some hosts has what they knew, and else the same", () => {
+  test("recording selected hosts stores only their states and disks, and is otherwise identical", () => {
     const { states, disks, whole, ...rest } = recordRun(SMALL, kernelCast, { crypto, states: ["n2", "n9"] });
     const all = record(SMALL);
     expect(states).toEqual({ n2: all.states["n2"], n9: [] });
@@ -53,7 +53,7 @@ describe("a recording", () => {
     expect(all).toMatchObject(rest);
   });
 
-  test("has every event and every message, in the order of time, and ends with the verdict", () => {
+  test("a recording contains every event and message in time order, and ends with the result", () => {
     const { entries, steps, verdict } = record(SMALL);
     expect(entries.filter(({ kind }) => kind === "message" || kind === "local").length).toBe(steps);
     expect(entries.map(({ time }) => time)).toEqual(
@@ -69,7 +69,7 @@ describe("a recording", () => {
     }
   });
 
-  test("shows what each server knew and had: a process that ends knows nothing any more", () => {
+  test("a recording shows each server's state and disk, and clears the state when the process crashes", () => {
     const { entries, states, disks } = record(SMALL);
     const at = (text: string): number =>
       entries.findLastIndex((entry) => entry.kind === "fault" && entry.text === text);
@@ -82,7 +82,7 @@ describe("a recording", () => {
     expect(disk.get("/srv/site/current/number")).toMatch(/^\w+ file 1$/);
   });
 
-  test("follows each block from its sender to its receiver, by the names of the script", () => {
+  test("a recording tracks each block from sender to receiver, using the script's image names", () => {
     const { blocks, entries, hosts } = record(SMALL);
     const sums = new Map<string, number>();
     for (const { from, to, image, block, bytes } of blocks) {
@@ -91,7 +91,7 @@ describe("a recording", () => {
       expect(block).toMatch(/ \d+$/);
       sums.set(to, (sums.get(to) ?? 0) + bytes);
     }
-    // Each server got all of it; an asker that was cut short may have asked again.
+    // Each server received at least the whole image. A server that crashed may have fetched some blocks twice.
     const all = contentBytes(contentOf(7, 3, 40_000));
     for (const server of ["n1", "n2"]) expect(sums.get(server)).toBeGreaterThanOrEqual(all);
     const flows = flowsUntil(blocks, entries.length);
@@ -102,7 +102,7 @@ describe("a recording", () => {
   });
 });
 
-test("a trace of lines has all that happened, in one order, each thing with what caused it", () => {
+test("the NDJSON trace lists the same entries as the recording, and links each network fault to its cause", () => {
   const script = scriptOf(
     "seed 3\ncluster 2 levels=1 append=no disk=weak\nlink *>* loss=1/4\nat 3s crash n1 disk=weak\n",
   );
@@ -126,7 +126,7 @@ test("a trace of lines has all that happened, in one order, each thing with what
   expect(lines.at(-1)).toEqual({ type: "end", failure: null, digest });
 });
 
-test("a moment and a difference give the later moment", () => {
+test("applying the difference between two snapshots to the first yields the second", () => {
   const change = fc.tuple(fc.nat(20), fc.constantFrom("a", "b", "c"), fc.option(fc.constantFrom("1", "2")));
   fc.assert(
     fc.property(fc.array(change), fc.nat(20), fc.nat(20), (all, one, other) => {
@@ -143,7 +143,7 @@ test("a moment and a difference give the later moment", () => {
   );
 });
 
-test("state is shown member by member, shared parts once, secrets and long lists not at all", () => {
+test("flattens state into fields, showing shared objects once and omitting secrets and long lists", () => {
   const shared = { x: 1 };
   const state = {
     config: { secret: "no" },
@@ -169,7 +169,7 @@ test("state is shown member by member, shared parts once, secrets and long lists
   ]);
 });
 
-test("a disk is a tree whose directories come before what is in them, with what is new and gone", () => {
+test("shows a disk as a tree with directories before their contents, and flags new and deleted entries", () => {
   const before = new Map([
     ["/srv/a", "durable directory"],
     ["/srv/a/x", "durable file 3"],
@@ -195,7 +195,7 @@ test("a disk is a tree whose directories come before what is in them, with what 
 
 const fault = (text: string, host: string | null = null): Entry => ({ kind: "fault", time: 0, host, text });
 
-test("faults are spans in lanes of their own, from where they begin to where they end", () => {
+test("shows each fault as a span from its start to its end, in a lane for its kind", () => {
   const entries: readonly Entry[] = [
     fault("link *>* loss=1/10"),
     fault("cut n1 n2"),
@@ -230,8 +230,8 @@ const row = fc.record({
   fate: fc.constant(null),
 }) as fc.Arbitrary<Row>;
 
-describe("the layout", () => {
-  test("lets no label overlap another or leave the drawing, at any width and with any lanes", () => {
+describe("sequence diagram layout", () => {
+  test("labels never overlap or leave the drawing, for any width and set of lanes", () => {
     fc.assert(
       fc.property(
         fc.array(row, { maxLength: 30 }),
@@ -256,7 +256,7 @@ describe("the layout", () => {
     );
   });
 
-  test("lays out what can be seen of very many rows, and no more", () => {
+  test("lays out only the visible rows of a very long diagram", () => {
     const rows = Array.from({ length: 200_000 }, (_, entry): Row => {
       return { entry, time: entry, kind: "mark", host: "n1", peer: null, text: "x", fate: null };
     });
@@ -307,8 +307,8 @@ const FAILED: Recording = {
   story: [0, 1, 2].map((entry) => ({ entry, time: entry, hit: false, text: "" })),
 };
 
-describe("the diagram of plain text", () => {
-  test("has a lane for each host, faults across them, what was lost, and the verdict at the end", () => {
+describe("plain-text sequence diagram", () => {
+  test("draws a lane for each host, with faults, lost messages and the final result", () => {
     expect(diagramOf(FAILED, 60)).toEqual([
       "           n1              n2              n3",
       "      1ms ! cut n1 n2",
@@ -320,7 +320,7 @@ describe("the diagram of plain text", () => {
     ]);
   });
 
-  test("keeps to the width, and names the hosts that have no lane", () => {
+  test("fits the given width, and lists the hosts that were left out", () => {
     const hosts = Array.from({ length: 40 }, (_, at) => `n${at + 1}`);
     const lines = diagramOf({ ...FAILED, hosts }, 60);
     for (const line of lines) expect(line.length).toBeLessThanOrEqual(60);
@@ -329,7 +329,7 @@ describe("the diagram of plain text", () => {
   });
 });
 
-test("hosts next to the failure come first when not all have a lane, and those that are asked for before them", () => {
+test("gives lanes to explicitly requested hosts, or else to the hosts involved in the failure", () => {
   const hosts = Array.from({ length: 120 }, (_, at) => `n${at + 1}`);
   const recording = { ...FAILED, hosts: [...hosts, "c1"] };
   const rows = rowsOf(recording, "story");

@@ -1,4 +1,4 @@
-/** Which servers a server may know at rest. */
+/** Tests the checkers for which peers a server must know once the cluster is quiescent. */
 import { expect, test } from "vitest";
 import type { Address } from "../../kernel/ids.ts";
 import { createIdentities, type Member, wrongIn } from "../../sim/oracle/views.ts";
@@ -15,7 +15,7 @@ const ALL = [OWN, server("n2", "n1", "n3"), server("n3", "n1")];
 const N2 = { machine: "n2-id", address: "n2:1" };
 const N3 = { machine: "n3-id", address: "n3:1" };
 
-test("a server knows each living server of its peer file once, by its present id, and no other", () => {
+test("a server must know each running server in its peer list once, by its current machine ID, and no others", () => {
   expect(wrongIn(OWN, [N2, N3], ALL)).toBeNull();
   expect(wrongIn(OWN, [N2], ALL)).toBe("n1 does not know n3");
   expect(wrongIn(OWN, [N2, N3, { machine: "old", address: "n3:1" }], ALL)).toContain(
@@ -29,12 +29,12 @@ test("a server knows each living server of its peer file once, by its present id
   );
 });
 
-test("a server that does not list this one need not be known, nor one that is off", () => {
+test("a server need not know a peer that is down or that does not list it", () => {
   expect(wrongIn(server("n3", "n2"), [], [server("n2", "n1")])).toBeNull();
   expect(wrongIn(OWN, [N2], [OWN, server("n2", "n1")])).toBeNull();
 });
 
-test("a server notices a change of an id again only after a late datagram of the former machine", () => {
+test("a server may report the same machine ID change again only after a late datagram from the old ID, or a restart", () => {
   const identities = createIdentities();
   const before = "0a".repeat(16);
   const packet = new Uint8Array(40).fill(0x0a, 13, 29);

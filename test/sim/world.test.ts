@@ -1,3 +1,4 @@
+/** Tests the simulated world (event queue, datagrams, disks and clocks) with toy state machines. */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { Effect } from "../../kernel/effect.ts";
@@ -22,7 +23,7 @@ import {
   toy,
 } from "./toys.ts";
 
-test("a heap gives times in order, and equal times in the order in which they came", () => {
+test("the event heap pops in time order, and in insertion order for equal times", () => {
   fc.assert(
     fc.property(fc.array(fc.nat(9)), (times) => {
       const heap = createHeap();
@@ -36,7 +37,7 @@ test("a heap gives times in order, and equal times in the order in which they ca
   );
 });
 
-/** Two hosts: n1 sends a numbered datagram each 10 ms, n2 keeps them. */
+/** Builds a world in which n1 sends a numbered datagram every 10 ms, and n2 records what it receives. */
 function pings(
   seed: string,
   change: (world: World) => void = () => {},
@@ -82,13 +83,13 @@ const run = (seed: string) => {
   return { digest: world.digest(), heard: numbers(heard) };
 };
 
-describe("one seed is one run", () => {
-  test("the same seed gives the same digest, and another seed another", () => {
+describe("determinism", () => {
+  test("the same seed gives the same digest, and a different seed gives a different one", () => {
     expect(run("7")).toEqual(run("7"));
     expect(run("7").digest).not.toBe(run("8").digest);
   });
 
-  test("a world that only counts does the same, and has no digest", () => {
+  test("a run without hashing produces the same events, but has no digest", () => {
     const [hashed, counted] = [pings("7", lossy), pings("7", lossy, true)];
     for (const { world } of [hashed, counted]) world.runUntil(5 * SECOND);
     expect(counted.heard).toEqual(hashed.heard);
@@ -96,14 +97,14 @@ describe("one seed is one run", () => {
     expect(() => counted.world.digest()).toThrow("only counted");
   });
 
-  test("stopping in between changes nothing", () => {
+  test("running the simulation in many small steps gives the same digest as a single step", () => {
     const { world } = pings("7", lossy);
     for (let time = 0; time <= 5 * SECOND; time += 37_003) world.runUntil(time);
     world.runUntil(5 * SECOND);
     expect(world.digest()).toBe(run("7").digest);
   });
 
-  test("a machine that asks for the real clock or for entropy fails", () => {
+  test("a state machine fails if it reads the real clock or calls Math.random", () => {
     for (const ask of [() => Date.now(), () => Math.random(), () => performance.now()]) {
       const world = createWorld({ seed: "1" });
       const host = addToy(world, "n1", () =>
@@ -147,7 +148,7 @@ const withNoise = (faulty: boolean) => {
 };
 
 describe("datagrams", () => {
-  test("arrive, late and overtaken, but all of them, when nothing is wrong", () => {
+  test("without loss, every datagram arrives, although delayed and out of order", () => {
     const { world, heard } = pings("1", ({ network }) =>
       network.addRule("*", "*", { delayMax: 45 * MILLISECOND }),
     );
@@ -158,7 +159,7 @@ describe("datagrams", () => {
     expect(got).not.toEqual(got.toSorted((a, b) => a - b));
   });
 
-  test("a loss of 1 in 10 loses about that", () => {
+  test("a loss rate of 1 in 10 drops about 10 % of datagrams", () => {
     const { world, heard } = pings("1", ({ network }) =>
       network.addRule("n1", "*", { loss: { hits: 1, outOf: 10 } }),
     );
@@ -167,7 +168,7 @@ describe("datagrams", () => {
     expect(numbers(heard).length).toBeLessThan(1_900);
   });
 
-  test("a second copy may come much later", () => {
+  test("a duplicated datagram can arrive seconds after the original", () => {
     const { world, heard } = pings("1", ({ network }) =>
       network.addRule("*", "*", { dup: { hits: 1, outOf: 50 }, late: 60 * SECOND }),
     );
@@ -181,11 +182,11 @@ describe("datagrams", () => {
     expect([...times.values()].some(([first = 0, second = 0]) => second > first + 2_000)).toBe(true);
   });
 
-  test("removing one fault leaves every draw of another pair as it was", () => {
+  test("removing a fault between two hosts does not change the random outcomes for other hosts", () => {
     expect(withNoise(true)).toEqual(withNoise(false));
   });
 
-  test("one that is longer than UDP allows is not sent", () => {
+  test("drops a datagram that exceeds the maximum UDP size", () => {
     const world = createWorld({ seed: "1" });
     const heard: Heard[] = [];
     addToy(world, "n1", () =>
@@ -208,7 +209,7 @@ describe("datagrams", () => {
     expect(world.network.counts.tooLong).toBe(1);
   });
 
-  test("a slow line makes what follows wait, and drops what would wait too long", () => {
+  test("a slow link queues datagrams, and drops those that would wait too long", () => {
     const sizes = Array.from({ length: 100 }, () => 1_000);
     const world = createWorld({ seed: "1" });
     const heard: Heard[] = [];
@@ -225,7 +226,7 @@ describe("datagrams", () => {
         ),
       ),
     );
-    sender.station.up.bitsPerSecond = 1_000_000; // about 8 ms each
+    sender.station.up.bitsPerSecond = 1_000_000; // Each datagram takes about 8 ms.
     addToy(world, "n2", () => processOf(toy(() => [], heard)));
     for (const host of world.hosts().toReversed()) host.start();
     world.runUntil(SECOND);
@@ -236,8 +237,8 @@ describe("datagrams", () => {
   });
 });
 
-describe("partitions", () => {
-  test("a cut is one way, and ends where it is healed", () => {
+describe("network partitions", () => {
+  test("a partition blocks only one direction, and ends when it is healed", () => {
     const { world, heard } = pings("1", ({ network }) => network.cut([["n2", "n1"]]));
     world.runUntil(SECOND);
     expect(numbers(heard).length).toBeGreaterThan(90);
@@ -250,7 +251,7 @@ describe("partitions", () => {
     expect(numbers(heard).length).toBeGreaterThan(before + 90);
   });
 
-  test("a host that is down hears nothing, and its successor only what comes later", () => {
+  test("datagrams sent while a host is down are lost, even after it restarts", () => {
     const { world, heard } = pings("1");
     world.timeline.at(SECOND, () => world.host("n2")?.crash("weak"));
     world.timeline.at(2 * SECOND, () => world.host("n2")?.start());
@@ -260,7 +261,7 @@ describe("partitions", () => {
     expect(got.filter((each) => each > 102 && each < 198)).toEqual([]);
   });
 
-  test("a paused host hears everything afterwards", () => {
+  test("a paused host receives all queued datagrams when it resumes", () => {
     const { world, heard } = pings("1");
     world.timeline.at(SECOND, () => world.host("n2")?.pause());
     world.timeline.at(2 * SECOND, () => world.host("n2")?.resume());
@@ -271,7 +272,7 @@ describe("partitions", () => {
   });
 });
 
-/** Counts on disk, one after the other, until it is stopped from outside. */
+/** A state machine that increments the on-disk counter in an endless loop, and records each acknowledged value. */
 const counter = (answers: string[]) => () =>
   processOf(
     toy((event) => {
@@ -285,7 +286,7 @@ const counter = (answers: string[]) => () =>
   );
 
 describe("disks and clocks", () => {
-  test("what was answered is there after any crash, and at most one more", () => {
+  test("every acknowledged write survives a crash, along with at most one unacknowledged write", () => {
     fc.assert(
       fc.property(
         fc.nat(),
@@ -310,7 +311,7 @@ describe("disks and clocks", () => {
     );
   });
 
-  test("a crash falls between any two calls", () => {
+  test("a crash can occur between any two file-system calls", () => {
     const calls = new Set<number>();
     for (let seed = 0; seed < 300; seed++) {
       const world = createWorld({ seed: String(seed) });
@@ -327,7 +328,7 @@ describe("disks and clocks", () => {
     expect(calls.size).toBeGreaterThan(20);
   });
 
-  test("requests of several paths advance between each other", () => {
+  test("disk requests for different paths are interleaved", () => {
     const order: string[] = [];
     const world = createWorld({
       seed: "1",
@@ -350,7 +351,7 @@ describe("disks and clocks", () => {
     expect(order.lastIndexOf("root")).toBeLessThan(order.indexOf("rename"));
   });
 
-  test("a paused host's disk stands still", () => {
+  test("a paused host makes no file-system calls", () => {
     const world = createWorld({ seed: "1" });
     const answers: string[] = [];
     const host = addToy(world, "n1", counter(answers));
@@ -366,7 +367,7 @@ describe("disks and clocks", () => {
     expect(host.disk.callCount()).toBeGreaterThan(count + 50);
   });
 
-  test("clocks drift and are set, the monotonic one never goes back, and begins anew with a process", () => {
+  test("the monotonic clock drifts but never goes backwards when the wall clock jumps, and resets on restart", () => {
     const world = createWorld({ seed: "1" });
     const heard: Heard[] = [];
     let due = 100;
@@ -390,14 +391,14 @@ describe("disks and clocks", () => {
     const wakes = heard.slice(1);
     expect(wakes.every(({ at }, index) => index === 0 || at.mono > wakes[index - 1]!.at.mono)).toBe(true);
     expect(wakes.map(({ at }) => at.mono)).toEqual(wakes.map((_, index) => (index + 1) * 100));
-    expect(wakes.at(-1)!.at.mono).toBe(5_200); // 2 s at +10 %
+    expect(wakes.at(-1)!.at.mono).toBe(5_200); // The last 2 s ran 10 % fast.
     expect(wakes.at(-1)!.at.wall).toBe(1_700_000_000_000 - 3_600_000 + 5_200);
     host.crash("kept");
     host.start();
     expect(heard.at(-1)!.at.mono).toBe(0);
   });
 
-  test("a machine that wants to be woken in the past does not stop the world", () => {
+  test("simulated time still advances when a state machine keeps asking to be woken in the past", () => {
     const world = createWorld({ seed: "1" });
     const heard: Heard[] = [];
     addToy(world, "n1", () =>
@@ -422,7 +423,7 @@ describe("disks and clocks", () => {
     expect(heard.length).toBeLessThan(1_100);
   });
 
-  test("digests, signatures, names and pages are answered later, and never to another process", () => {
+  test("hash, signature, DNS and HTTP results arrive asynchronously, and never reach a restarted process from its predecessor", () => {
     const world = createWorld({ seed: "1" });
     const heard: Heard[] = [];
     const host = addToy(world, "n1", () =>

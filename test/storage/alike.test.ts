@@ -1,4 +1,4 @@
-/** Names that some file system may take for one, judged by the tables of the runtime. */
+/** Tests the detection of names that could collide on some file system, against the runtime's Unicode tables. */
 import { expect, test } from "vitest";
 import { alikeOf } from "../../kernel/storage/alike.ts";
 import type { FileName } from "../../kernel/storage/call.ts";
@@ -13,12 +13,12 @@ const characters = Array.from({ length: 0x11_0000 }, (_, code) => code)
   .filter((code) => code >= 0x80 && (code < 0xd800 || code >= 0xe000))
   .map((code) => String.fromCodePoint(code));
 
-test("a character and its forms are alike, of canonical forms all of them", () => {
+test("groups each character with its canonical forms, and with compatibility forms that contain no ASCII punctuation", () => {
   const missed: string[] = [];
   let tried = 0;
   for (const each of characters) {
     const text = `a${each}b`;
-    if (text.normalize("NFKD") === text && text.normalize("NFC") === text) continue; // it has one form
+    if (text.normalize("NFKD") === text && text.normalize("NFC") === text) continue; // the character has only one form
     for (const form of [...CANONICAL, ...COMPATIBLE]) {
       const other = text.normalize(form);
       const isSign = form.startsWith("NFK") && ASCII_SIGN.test(other);
@@ -31,7 +31,7 @@ test("a character and its forms are alike, of canonical forms all of them", () =
   expect(missed).toEqual([]);
 });
 
-test("a character and its other cases are alike", () => {
+test("groups each character with its upper-case and lower-case forms", () => {
   const missed: string[] = [];
   for (const each of characters)
     for (const other of [each.toUpperCase(), each.toLowerCase()])
@@ -40,15 +40,15 @@ test("a character and its other cases are alike", () => {
 });
 
 test.each([
-  ["two letters", ["a", "b"]],
-  ["accented letters, composed", ["über", "uber", "ünï", "plain", "größe", "groess"]],
-  ["other alphabets", ["ключ", "ключи", "鍵", "鎖", "키", "열쇠", "κλειδί", "κλειδα"]],
+  ["two different letters", ["a", "b"]],
+  ["precomposed accented letters", ["über", "uber", "ünï", "plain", "größe", "groess"]],
+  ["distinct names in other scripts", ["ключ", "ключи", "鍵", "鎖", "키", "열쇠", "κλειδί", "κλειδα"]],
   ["names that are not UTF-8", ["\xff", "\xfe"]],
-])("%s are not", (_, names) => {
+])("does not group %s", (_, names) => {
   expect(alikeOf(names.map(nameOf))).toEqual([]);
 });
 
-test("what is not seen makes no difference, in groups that are each in the order of the names", () => {
+test("ignores invisible characters, and keeps each group in input order", () => {
   const names = ["A", "B", "a", "b", "foo", "fo\u200do", "c"].map(nameOf);
   const groups = alikeOf(names);
   expect(groups).toContainEqual([

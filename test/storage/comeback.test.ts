@@ -1,4 +1,6 @@
-/** An image that comes back to its path is linked from the kept version. */
+/**
+ * Tests that an image that returns to its path is hard-linked from its retained version instead of being downloaded.
+ */
 import { describe, expect, test } from "vitest";
 import type { VPath } from "../../kernel/ids.ts";
 import type { DiskRequest } from "../../kernel/storage/request.ts";
@@ -28,7 +30,10 @@ describe.each(worlds)("$world", ({ make }) => {
   const replace = (first: Sealed) =>
     put(world, SECOND, { stage: "s2", mode: "replace", sources: sourcesOf(first) });
 
-  /** The first version comes back, from the tree that it left behind as `s2`. Returns how many blocks were missing. */
+  /**
+   * Restores the first version from its retained tree, `s2`. Returns the number of missing blocks, and commits only if
+   * that is zero.
+   */
   function comeBack({ index }: Sealed): number {
     const place = placeAt(world);
     const { image } = index;
@@ -49,7 +54,7 @@ describe.each(worlds)("$world", ({ make }) => {
   const inodes = (name: string) => below(below(world.identities(world.roots.images), "group"), name);
   const inodeOf = (name: string, file: string) => inodes(name).get(file)?.split(" ")[0];
 
-  test("all of its files are those of the kept tree, and no block is missing", () => {
+  test("links every file from the retained tree, so that no block is missing", () => {
     const first = put(world, FIRST);
     replace(first);
     expect(comeBack(first)).toBe(0);
@@ -59,7 +64,7 @@ describe.each(worlds)("$world", ({ make }) => {
       expect(inodeOf("app", file)).toBe(inodeOf(".tmp.app.s2", file));
   });
 
-  test("a file that another image has is copied, since its time changes", () => {
+  test("copies a file that another image shares, because its modification time must change", () => {
     const first = put(world, FIRST);
     put(world, { c: "first too" }, { place: placeAt(world, OTHER), stage: "o1", sources: sourcesOf(first) });
     replace(first);
@@ -71,7 +76,7 @@ describe.each(worlds)("$world", ({ make }) => {
     expect(inodeOf("app", "sub/a")).toBe(inodeOf(".tmp.app.s2", "sub/a"));
   });
 
-  test("what a kept tree lacks is missing, and has to be fetched", () => {
+  test("reports the blocks of missing or truncated retained files as missing", () => {
     const first = put(world, FIRST);
     replace(first);
     plant(world, world.roots.images, { a: "firs" }, ["group", ".tmp.app.s2", "sub"]);

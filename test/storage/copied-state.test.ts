@@ -1,4 +1,4 @@
-/** A state under a name that it was not written for: by a hand, or from a backup. */
+/** Tests startup recovery of a state file that was copied to another image's name, by an operator or from a backup. */
 import { copyFileSync } from "node:fs";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import type { VPath } from "../../kernel/ids.ts";
@@ -24,21 +24,24 @@ const copy = (from: string, to: string) => {
   copyFileSync(`${states}/${from}`, `${states}/${to}`);
 };
 
-test.each(["b.state", "c.state", "c.new.state"])("copied to %s it is told, and no image", (name) => {
-  const trees = world.tree(world.roots.images);
-  copy("a.state", name);
-  const { found, problems, complete } = started(world);
-  const kept = found.filter(({ committed, promised }) => committed !== null || promised !== null);
-  expect(kept.map(({ path }) => path)).toEqual(name === "b.state" ? [A] : [A, B]);
-  expect(problems).toEqual([expect.stringMatching(`${name} belongs to ${A}; kept as .${name}.backup.r1`)]);
-  expect(complete).toBe(false);
-  expect(world.tree(world.roots.images)).toEqual(trees);
-});
+test.each(["b.state", "c.state", "c.new.state"])(
+  "reports a state file copied to %s and does not treat it as an image",
+  (name) => {
+    const trees = world.tree(world.roots.images);
+    copy("a.state", name);
+    const { found, problems, complete } = started(world);
+    const kept = found.filter(({ committed, promised }) => committed !== null || promised !== null);
+    expect(kept.map(({ path }) => path)).toEqual(name === "b.state" ? [A] : [A, B]);
+    expect(problems).toEqual([expect.stringMatching(`${name} belongs to ${A}; kept as .${name}.backup.r1`)]);
+    expect(complete).toBe(false);
+    expect(world.tree(world.roots.images)).toEqual(trees);
+  },
+);
 
-test("new signatures of an image are written for its path too", () => {
+test("detects a copied state file that was rewritten with new signatures", () => {
   const { found } = started(world);
   const state = found[0]?.committed;
-  if (state === undefined || state === null) throw new Error("an image is found");
+  if (state === undefined || state === null) throw new Error("expected a committed image");
   expect(run(world, { kind: "put_state", place: placeAt(world, A), state, supersedes: null }).ok).toBe(true);
   copy("a.state", "b.state");
   expect(restarted(world, "r2").problems).toHaveLength(1);

@@ -1,4 +1,7 @@
-/** Files that a stage copies instead of linking: the preparation announces them, and nothing is copied without reserved space. */
+/**
+ * Tests files that a stage must copy instead of hard-linking. Stage preparation reports them in advance, and nothing is
+ * copied without reserved space.
+ */
 import { describe, expect, test } from "vitest";
 import type { VPath } from "../../kernel/ids.ts";
 import * as calls from "../../kernel/storage/calls.ts";
@@ -39,7 +42,7 @@ describe.each(worlds.slice(0, 2))("$world", ({ make }) => {
   const sourceOf = ({ index }: Sealed, path = PATH) => ({ path, image: index.image });
   const tree = (name: string) => below(world.tree(world.roots.images), `group/${name}`);
 
-  /** Accepts a replacement in stage `s3`, and returns its two requests. */
+  /** Accepts a replacement in stage `s3`, and returns the requests that prepare and commit it. */
   function begin(garden: Garden, sources: readonly ReturnType<typeof sourceOf>[]) {
     const sealed = sealedOf(world, garden);
     const { image } = sealed.index;
@@ -57,7 +60,7 @@ describe.each(worlds.slice(0, 2))("$world", ({ make }) => {
     return { sealed, prepare, commit };
   }
 
-  /** Acts on a file below `group`, as another program would. */
+  /** Opens a file below `group` and passes it to `use`, as another process would. */
   function withFile(path: string, use: Parameters<typeof calls.using<void>>[1]): void {
     const slash = path.lastIndexOf("/");
     inFolder(world, world.roots.images, `group/${path.slice(0, slash)}`, (dir) =>
@@ -92,29 +95,35 @@ describe.each(worlds.slice(0, 2))("$world", ({ make }) => {
   test.each([
     { age: "older", timestamp: 1_000, pendingCopies: ONE_COPY },
     { age: "newer", timestamp: 8_000, pendingCopies: undefined },
-  ])("predicts what the commit does with a file of an $age image", ({ timestamp, pendingCopies }) => {
-    const other = put(world, { a: "12345" }, { place: placeAt(world, OTHER), timestamp });
-    put(world, { a: "current" }, { timestamp: 5_000 });
-    const { prepare, commit } = begin({ a: "12345" }, [sourceOf(other, OTHER)]);
-    expect(done(world, "stage", prepare).pendingCopies).toEqual(pendingCopies);
-    expect(run(world, { ...commit, copyBytesMax: 0 }).ok).toBe(pendingCopies === undefined);
-  });
+  ])(
+    "predicts whether the commit copies a file that is linked from the $age image",
+    ({ timestamp, pendingCopies }) => {
+      const other = put(world, { a: "12345" }, { place: placeAt(world, OTHER), timestamp });
+      put(world, { a: "current" }, { timestamp: 5_000 });
+      const { prepare, commit } = begin({ a: "12345" }, [sourceOf(other, OTHER)]);
+      expect(done(world, "stage", prepare).pendingCopies).toEqual(pendingCopies);
+      expect(run(world, { ...commit, copyBytesMax: 0 }).ok).toBe(pendingCopies === undefined);
+    },
+  );
 
-  test.each(["create_file", "write", "rename"])("keeps the link when %s fails during its copy", (kind) => {
-    const garden = { ...RENAMED, "new/.tmp.copy.0": "" };
-    const { prepare, commit } = begin(garden, [sourceOf(put(world, FIRST))]);
-    done(world, "stage", prepare);
-    const full = failing(
-      world,
-      (call) => call.call === kind && !("name" in call && call.name === ".tmp.copy.0"),
-      "no_space",
-    );
-    expect(codeOf(run(full, commit))).toBe("no_space");
-    done(world, "done", { ...commit, again: true });
-    expect(tree("app")).toEqual(grown(garden));
-  });
+  test.each(["create_file", "write", "rename"])(
+    "keeps the hard link when %s fails while the file is being copied",
+    (kind) => {
+      const garden = { ...RENAMED, "new/.tmp.copy.0": "" };
+      const { prepare, commit } = begin(garden, [sourceOf(put(world, FIRST))]);
+      done(world, "stage", prepare);
+      const full = failing(
+        world,
+        (call) => call.call === kind && !("name" in call && call.name === ".tmp.copy.0"),
+        "no_space",
+      );
+      expect(codeOf(run(full, commit))).toBe("no_space");
+      done(world, "done", { ...commit, again: true });
+      expect(tree("app")).toEqual(grown(garden));
+    },
+  );
 
-  describe("a rollback", () => {
+  describe("rollback to a retained version", () => {
     const KEPT = { "sub/a": "12345", b: "same" };
 
     function beginRollback() {
@@ -173,7 +182,7 @@ describe.each(worlds.slice(0, 2))("$world", ({ make }) => {
     });
   });
 
-  /** Runs `act` right after the first file has been digested. */
+  /** Returns a world that calls `act` immediately after the first file has been hashed. */
   function afterFirstDigest(act: () => void): World {
     let calledSince = -1;
     return watched(world, ({ call }) => {
@@ -199,7 +208,7 @@ describe.each(worlds.slice(0, 2))("$world", ({ make }) => {
     });
   });
 
-  test("names the hard link that keeps a block from being written", () => {
+  test("refuses to write a block to a staged file that has another hard link, and names the file", () => {
     const { sealed, prepare } = begin({ a: "12345" }, []);
     done(world, "stage", prepare);
     const write = writeOf(

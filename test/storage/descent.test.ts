@@ -1,4 +1,7 @@
-/** Folders and ages of an index, by slow twins that compare path by path. */
+/**
+ * Checks the directory walk of an index and the ages of its entries against slow reference implementations that compare
+ * path by path.
+ */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import type { PackedIndex } from "../../kernel/index/packed.ts";
@@ -19,7 +22,7 @@ function entriesOf(index: PackedIndex): readonly number[] {
   return Array.from({ length: index.entryCount }, (_, at) => at);
 }
 
-/** The entry with this path, and all below it. */
+/** Returns the entry at `path` and all of its descendants. */
 function within(index: PackedIndex, path: string): readonly number[] {
   const prefix = path === "/" ? path : `${path}/`;
   return entriesOf(index).filter((at) => `${pathOf(index, at)}/`.startsWith(prefix));
@@ -29,7 +32,7 @@ function contentAt(index: PackedIndex, path: string): string {
   return JSON.stringify(within(index, path).map((at) => [entryOf(index, at), [...hashesOf(index, at)]]));
 }
 
-test("a walk through the folders comes to each entry once, in order and under its path", () => {
+test("the directory walk visits each entry once, in order, with the correct path prefix", () => {
   const siblings = { "/a/b/c": { target: "x" }, "/a-b/c": { target: "x" }, "/ab/c": { target: "x" } };
   fc.assert(
     fc.property(anyTree, (tree) => {
@@ -46,7 +49,7 @@ test("a walk through the folders comes to each entry once, in order and under it
   );
 });
 
-test("the age of an entry is the number of versions before in which it was the same, with all below it", () => {
+test("an entry's age is the number of previous versions in which it and its descendants were unchanged", () => {
   const change = fc.tuple(fc.oneof(fc.constant<Tree>({}), anyTree), fc.nat(8));
   fc.assert(
     fc.property(anyTree, fc.array(change, { minLength: 1, maxLength: 4 }), (first, changes) => {

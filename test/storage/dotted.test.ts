@@ -1,11 +1,14 @@
-/** Images below a folder with a leading dot, which were taken once: a start keeps them. */
+/**
+ * Tests startup recovery of images below a directory whose name starts with a dot. Such paths are rejected now, but
+ * existing images must be preserved.
+ */
 import { expect, test } from "vitest";
 import type { VPath } from "../../kernel/ids.ts";
 import { below, plant, started, uploadedTo } from "./world.ts";
 
 const PATHS = ["/key/.tmp.probe.x/v1", "/key/.well-known/v1"] as VPath[];
 
-test("they are found with their trees, whatever the folder is called", () => {
+test("recovers images below dot directories, even if the name looks like a temporary file", () => {
   const { world, image } = uploadedTo(PATHS);
   const { found, problems, complete } = started(world);
   expect(found).toMatchObject(PATHS.map((path) => ({ path, committed: { image }, missing: false })));
@@ -16,7 +19,7 @@ test("they are found with their trees, whatever the folder is called", () => {
     );
 });
 
-test("a state there that has no image may be a copy: it is told, and nothing is fetched for it", () => {
+test("reports a state file without a tree in a dot directory as a possible copy, and does not download it", () => {
   const { world } = uploadedTo(PATHS);
   plant(world, world.roots.images, {});
   const { found, problems, complete } = started(world);

@@ -1,4 +1,7 @@
-/** A disk may return any error from any call. A storage program then fails or recovers, but it never breaks an assertion. */
+/**
+ * A disk may return any error from any call. A storage routine may then fail or recover, but it must never violate an
+ * assertion.
+ */
 import { expect, test } from "vitest";
 import { codeOfErrno } from "../../adapters/disk/errno.ts";
 import { errnoName } from "../../adapters/os-error.ts";
@@ -19,7 +22,10 @@ import {
 
 const CODES = new Set(Array.from({ length: 134 }, (_, errno) => codeOfErrno(errnoName(errno))));
 
-/** Replaces a version as client and server do, deletes the old one, and restarts. A failure ends only the upload. */
+/**
+ * Replaces a version as the client and server do, deletes the old tree, and restarts. A failed request aborts only the
+ * upload.
+ */
 function replaceAndRestart(perform: (world: World, request: DiskRequest) => DiskResult): void {
   const world = simWorld("ordered");
   const old = put(world, { same: "1", "dir/changed": "2" });
@@ -50,7 +56,7 @@ function resultOf(world: World, request: DiskRequest, before: (call: FsCall) => 
   }
 }
 
-test("each error code in each kind of call fails at most its request", () => {
+test("no error code in any kind of call does more than fail its request", () => {
   const pairs = new Set<string>();
   replaceAndRestart((world, request) =>
     resultOf(world, request, ({ call }) => pairs.add(`${request.kind} ${call}`)),
@@ -58,7 +64,10 @@ test("each error code in each kind of call fails at most its request", () => {
   expect(pairs).toContain("write_block write");
   for (const pair of pairs) {
     const codes = [...CODES];
-    /** A request is repeated with the next code while it makes the call, which saves building a new disk. */
+    /**
+     * Repeats a request with the next error code for as long as it makes the targeted call, which avoids building a new
+     * disk for each code.
+     */
     const perform = (world: World, request: DiskRequest): DiskResult => {
       let code: FsCode | undefined;
       const result = resultOf(world, request, ({ call }) => {

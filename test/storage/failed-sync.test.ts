@@ -1,6 +1,6 @@
 /**
- * A sync that failed has forgotten which pages were dirty: another one of the same file says "well", and promises nothing.
- * So what it was of goes; and where it does not go, it is not used.
+ * After a failed sync, Linux forgets which pages were dirty, so a second sync succeeds without making the data durable.
+ * A stage whose sync failed must therefore be deleted, or at least never be resumed.
  */
 import { describe, expect, test } from "vitest";
 import {
@@ -22,10 +22,10 @@ const STAGE = "group/.tmp.app.s1/some";
 describe.each(worlds)("$world", ({ make }) => {
   const world = freshWorld(make);
 
-  test("a stage whose sync failed is not taken up again", () => {
+  test("reports stage_unsynced when the stage cannot be deleted either, and discards it on a fresh preparation", () => {
     const commit = upToCommit(world, { sealed: sealedOf(world, GARDEN) });
     const prepare = prepareOf(commit.place, commit.image, "s1");
-    // The disk refuses to delete it, too.
+    // The disk also refuses to delete the stage.
     const refusing = failing(world, ({ call }) => ["sync", "rename", "unlink"].includes(call));
     expect(codeOf(run(refusing, commit))).toBe("stage_unsynced");
     expect(world.tree(world.roots.images).has(STAGE)).toBe(true);
@@ -35,7 +35,7 @@ describe.each(worlds)("$world", ({ make }) => {
     expect(world.openHandles()).toBe(0);
   });
 
-  test("and goes at once where the disk lets it", () => {
+  test("deletes a stage immediately when its sync fails", () => {
     const commit = upToCommit(world, { sealed: sealedOf(world, GARDEN) });
     const unsynced = failing(world, ({ call }) => call === "sync");
     expect(codeOf(run(unsynced, commit))).toBe("io");

@@ -1,4 +1,6 @@
-/** Floors of what was published: they come with the commit, outlive the state, and never go down. */
+/**
+ * Tests the high-water mark in `NAME.floor`: a commit writes it, it outlives the state file, and it never decreases.
+ */
 import { describe, expect, test } from "vitest";
 import type { ImageId } from "../../kernel/ids.ts";
 import * as calls from "../../kernel/storage/calls.ts";
@@ -29,7 +31,7 @@ function start(world: World, tag = "r1"): { own: FoundImage | undefined; problem
   return { own: found.find(({ path }) => path === PATH), problems };
 }
 
-/** Writes a file of the states, or takes one away. */
+/** Writes a file in the state directory as an operator would, or deletes it if `bytes` is null. */
 function hand(world: World, name: string, bytes: Uint8Array | null): void {
   inFolder(world, world.roots.db, "signatures/key/group", function* (dir) {
     if (bytes === null) yield* calls.unlink(dir, fileName(name));
@@ -37,10 +39,10 @@ function hand(world: World, name: string, bytes: Uint8Array | null): void {
   });
 }
 
-describe.each(worlds)("in $world", ({ make }) => {
+describe.each(worlds)("$world", ({ make }) => {
   const world = freshWorld(make);
 
-  test("a commit has its floor, and a greater one raises it", () => {
+  test("a commit writes the high-water mark, and a newer commit raises it", () => {
     const old = put(world, OLD);
     expect(start(world).own?.published).toEqual({ timestamp: 7, image: old.index.image });
     const young = put(world, NEW, { stage: "s2", mode: "replace" });
@@ -51,8 +53,8 @@ describe.each(worlds)("in $world", ({ make }) => {
 
   test.each([
     ["lost", null],
-    ["damaged", bytesOf("x" as ByteString)],
-  ] as const)("a state that is %s leaves its floor, and no image", (_, bytes) => {
+    ["corrupted", bytesOf("x" as ByteString)],
+  ] as const)("keeps the high-water mark and reports no image when the state file is %s", (_, bytes) => {
     const { index } = put(world, OLD);
     hand(world, "app.state", bytes);
     const { own } = start(world);
@@ -64,19 +66,19 @@ describe.each(worlds)("in $world", ({ make }) => {
     expect(start(world, "r2").own).toEqual(own);
   });
 
-  test("a new signature of the stored image raises the floor, and an older image leaves it", () => {
+  test("a new signature raises the high-water mark, and committing an older image does not lower it", () => {
     const { index } = put(world, OLD);
     const { image } = index;
     run(world, { kind: "put_state", place: placeAt(world), state: stateOf(image, 50), supersedes: null });
     expect(start(world).own?.published).toEqual({ timestamp: 50, image });
-    hand(world, "app.state", null); // else it would be refused
+    hand(world, "app.state", null); // otherwise the older image would be rejected
     const young = put(world, NEW, { stage: "s2", mode: "replace" });
     const { own } = start(world);
     expect(own?.committed?.image).toBe(young.index.image);
     expect(own?.published).toEqual({ timestamp: 50, image });
   });
 
-  test("a removal leaves what was published, and one that fails gives back what the floor was", () => {
+  test("a removal preserves the high-water mark, and a failed removal reverts the tombstone", () => {
     const { index } = put(world, OLD);
     const [published, place] = [{ timestamp: 7, image: index.image }, placeAt(world)];
     const stuck = failing(world, (call) => call.call === "rename" && call.from === "app");
@@ -95,7 +97,7 @@ describe.each(worlds)("in $world", ({ make }) => {
     });
   });
 
-  test("what was published and has lost its state is not taken for what is half removed", () => {
+  test("does not mistake a published image without a state file for a half-finished removal", () => {
     const { index } = put(world, OLD);
     hand(world, "app.state", null);
     const floor = { timestamp: 7, image: index.image };
@@ -105,7 +107,7 @@ describe.each(worlds)("in $world", ({ make }) => {
     expect([...world.tree(world.roots.images).keys()]).toContain("group/app/file");
   });
 
-  test("a disk of before floors is as it was, and the next commit has one", () => {
+  test("recovers a database that has no floor file, and writes one at the next commit", () => {
     put(world, OLD);
     hand(world, "app.floor", null);
     expect(start(world)).toMatchObject({ own: { published: null, committed: {} }, problems: [] });
@@ -114,7 +116,7 @@ describe.each(worlds)("in $world", ({ make }) => {
   });
 });
 
-describe("the file", () => {
+describe("floor file encoding", () => {
   const removed = { timestamp: 5, image: OTHER, removing: true };
   const published = { timestamp: 9, image: "cd".repeat(32) as ImageId };
 
@@ -122,18 +124,18 @@ describe("the file", () => {
     { removed, published: null, treeTime: null },
     { removed: null, published, treeTime: null },
     { removed, published, treeTime: 1_700_000_000 },
-  ])("says what was written: %j", (floor) => {
+  ])("round-trips %j", (floor) => {
     expect(decodeFloor(encodeFloor(floor))).toEqual({ ok: true, value: floor });
   });
 
-  test("of a removal alone is as it was before floors of what was published", () => {
+  test("encodes a floor that has only a tombstone in the original format", () => {
     const hex = Buffer.from(encodeFloor({ removed, published: null, treeTime: null })).toString("hex");
     expect(hex).toBe(
       `a465696d6167655820${OTHER}6974696d657374616d70056872656d6f76696e67f565636865636b50d825a04805c8e69a2650b99d25b54748`,
     );
   });
 
-  test("with any bit changed says nothing else", () => {
+  test("detects any single flipped bit", () => {
     const bytes = encodeFloor({ removed, published, treeTime: null });
     for (let bit = 0; bit < bytes.length * 8; bit++) {
       const broken = Uint8Array.from(bytes);

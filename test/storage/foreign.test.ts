@@ -1,6 +1,7 @@
 /**
- * A replace of a tree that has no state, in which each call fails once. Its name is never empty nor mixed, and the tree is
- * somewhere in the end, whole. Power cuts are in `test/sim/sweep.test.ts`.
+ * Tests replacing a foreign tree, which is one that has no state file, while each call fails in turn. The path must
+ * never be empty or hold a mixture, and the foreign tree must survive intact. `test/sim/sweep.test.ts` covers power
+ * cuts.
  */
 import { describe, expect, test } from "vitest";
 import type { VPath } from "../../kernel/ids.ts";
@@ -37,7 +38,10 @@ function begin(): { readonly world: World; readonly sealed: Sealed } {
 
 const atName = (world: World): string => shown(below(world.tree(world.roots.images), "group/app"));
 
-/** Replaces until the call number `failed` fails, and looks at the name after each rename. Returns the number of calls. */
+/**
+ * Runs a replace in which call number `failed` fails, and checks the path after each rename. Returns the number of
+ * calls made.
+ */
 function replace(world: World, sealed: Sealed, stage: string, failed = -1): number {
   let [calls, isRenamed] = [0, false];
   const seen = watched(world, ({ call }) => {
@@ -55,7 +59,7 @@ function replace(world: World, sealed: Sealed, stage: string, failed = -1): numb
   return calls;
 }
 
-/** Whether their tree is at the name, or beside ours. */
+/** Returns true if the foreign tree is intact, either at the path or set aside next to the new image. */
 function isKept(world: World): boolean {
   if (atName(world) !== WANT_OURS) return atName(world) === WANT_THEIRS;
   const tree = world.tree(world.roots.images);
@@ -63,14 +67,14 @@ function isKept(world: World): boolean {
   return aside.some((path) => shown(below(tree, path)) === WANT_THEIRS);
 }
 
-describe("a tree without a state where a replace goes", () => {
-  test("is kept beside ours, and its name is never empty", () => {
+describe("replacing a tree that has no state file", () => {
+  test("sets the foreign tree aside and never leaves the path empty", () => {
     const { world, sealed } = begin();
     replace(world, sealed, "s1");
     expect([atName(world), isKept(world)]).toEqual([WANT_OURS, true]);
   });
 
-  test("is kept whichever call fails, also when another image comes after that", () => {
+  test("preserves the foreign tree whichever call fails, even after a second upload", () => {
     for (let failed = 0, calls = 1; failed <= calls; failed++) {
       const { world, sealed } = begin();
       calls = replace(world, sealed, "s1", failed);
@@ -81,7 +85,7 @@ describe("a tree without a state where a replace goes", () => {
   });
 });
 
-test("an image whose name begins with `foreign.` leaves nothing behind where it is replaced", () => {
+test("leaves nothing behind when it replaces an image whose name starts with `foreign.`", () => {
   const world = simWorld("weak");
   const place = placeAt(world, "/key/group/foreign.app" as VPath);
   put(world, { file: "old" }, { place });

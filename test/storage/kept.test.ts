@@ -1,4 +1,4 @@
-/** Replaced versions that stay: their records, and what a start makes of them. */
+/** Tests retained versions: their database records, and how startup recovery treats them. */
 import { describe, expect, test } from "vitest";
 import type { VPath } from "../../kernel/ids.ts";
 import { PAGE_BYTES } from "../../kernel/storage/stage-size.ts";
@@ -22,15 +22,15 @@ import {
 
 const FIRST = { "etc/a": "1", b: "same" };
 const SECOND = { "etc/a": "2", b: "same" };
-/** It had come another time before. */
+/** The signature of an earlier upload of the same image. */
 const SIGNED_BEFORE = { timestamp: 5, signatures: [new Uint8Array(64).fill(3)] };
-/** `NAME.new.state` has 255 bytes. */
+/** The longest usable name: `NAME.new.state` is exactly 255 bytes. */
 const LONG = `/key/group/${"n".repeat(245)}` as VPath;
 
 describe.each(worlds)("$world", ({ make }) => {
   const world = freshWorld(make);
 
-  /** Two versions, of which the first stays. */
+  /** Uploads two versions and retains the first, which it returns. */
   function replaced(path: VPath, isTakenBack = false): Sealed {
     const place = placeAt(world, path);
     const first = put(world, FIRST, { place });
@@ -48,7 +48,7 @@ describe.each(worlds)("$world", ({ make }) => {
     [PATH, true],
     [LONG, false],
   ])(
-    "a kept version survives each restart, whole, with what is known of it: %s, taken back: %s",
+    "a retained version and its record survive repeated restarts: %s, rolled back: %s",
     (path, isTakenBack) => {
       const { image } = replaced(path, isTakenBack).index;
       for (let times = 0; times < 2; times++) {
@@ -64,7 +64,7 @@ describe.each(worlds)("$world", ({ make }) => {
     },
   );
 
-  test("without a record a start deletes the tree", () => {
+  test("startup deletes a retained tree that has no record", () => {
     replaced(PATH);
     plant(world, world.roots.db, {}, ["history"]);
     expect(restarted(world).kept).toEqual([]);
@@ -72,7 +72,7 @@ describe.each(worlds)("$world", ({ make }) => {
     expect(treeOf("app")).toEqual(grown(SECOND));
   });
 
-  test("without its tree a start deletes the record, and keeps it while the images are gone as well", () => {
+  test("startup deletes a record that has no tree, unless the whole image directory is empty", () => {
     replaced(PATH);
     const before = below(world.tree(world.roots.images), "group/app");
     plant(world, world.roots.images, {});
@@ -84,7 +84,7 @@ describe.each(worlds)("$world", ({ make }) => {
     expect(before.size).toBeGreaterThan(0);
   });
 
-  test("a start deletes a damaged record with its tree", () => {
+  test("startup deletes a corrupted record together with its tree", () => {
     replaced(PATH);
     const [name = ""] = records();
     plant(world, world.roots.db, { [name]: "damaged" }, ["history", "key"]);
@@ -93,7 +93,7 @@ describe.each(worlds)("$world", ({ make }) => {
     expect(treeOf(".tmp.app.s2").size).toBe(0);
   });
 
-  test("a version that does not stay is unknown to the next start, although its tree is there still", () => {
+  test("startup deletes the tree of a version that was forgotten before the restart", () => {
     replaced(PATH);
     done(world, "done", { kind: "forget_version", place: placeAt(world), stage: "s2" });
     expect(treeOf(".tmp.app.s2")).toEqual(grown(FIRST));
@@ -101,7 +101,7 @@ describe.each(worlds)("$world", ({ make }) => {
     expect(treeOf(".tmp.app.s2").size).toBe(0);
   });
 
-  test("a dropped version leaves neither tree nor record", () => {
+  test("deleting a retained version removes both its tree and its record", () => {
     replaced(PATH);
     done(world, "done", { kind: "delete_old", place: placeAt(world), stage: "s2" });
     expect(records()).toEqual([]);
@@ -125,13 +125,13 @@ describe.each(worlds)("$world", ({ make }) => {
       const request = { kind: "count_reclaimable", root: world.roots.images, trees } as const;
       return done(world, "reclaimable", request).bytes / PAGE_BYTES;
     };
-    // Each tree has a record, two directories and `page` to itself.
+    // Each tree exclusively owns four pages: its record, two directories and the file `page`.
     expect(pagesOf("s2")).toBe(4);
     expect(pagesOf("s2", "s3")).toBe(2 * 4 + 10);
     expect(pagesOf("s9", "s2", "s3")).toBeGreaterThanOrEqual(2 * 4 + 10);
   });
 
-  test("a version whose tree is gone is not kept", () => {
+  test("refuses to retain a version whose tree is missing", () => {
     const { image } = put(world, FIRST).index;
     const state = stateOf(image, 7);
     const request = { kind: "keep_version", place: placeAt(world), state, stage: "s9", isTakenBack: false };

@@ -1,4 +1,7 @@
-/** Digests that a client keeps for the next upload of a directory: they save reading, and change no image. */
+/**
+ * Tests the digest cache that the client keeps between uploads of a directory. It must save reads without ever changing
+ * the resulting image.
+ */
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test, vi } from "vitest";
 import type { Effect } from "../../kernel/effect.ts";
 import type { ImageId, MonoMs, UnixMs, VPath } from "../../kernel/ids.ts";
@@ -16,14 +19,16 @@ const GARDEN: Garden = Object.fromEntries(
 );
 const NOW = { mono: 0 as MonoMs, wall: 1_800_000_000_000 as UnixMs };
 
-/** Changes count as settled when they are two seconds old: the clock of this process is ahead of that of the disk. */
+/**
+ * Advances this process's clock past the disk's, because a file is only cached once its last change is two seconds old.
+ */
 beforeAll(() => vi.useFakeTimers({ toFake: ["Date"], now: Date.now() + 60_000 }));
 afterAll(() => vi.useRealTimers());
 
-describe.each(worlds)("$world: known digests", ({ make }) => {
+describe.each(worlds)("$world: digest cache", ({ make }) => {
   const world = freshWorld(make);
   let shelf: Shelf;
-  /** Folders that the last scan has listed, with that of the shelf. */
+  /** Number of directories that the last scan listed, including the cache directory. */
   let listed = 0;
   beforeEach(() => {
     plant(world, world.roots.source, GARDEN);
@@ -31,7 +36,7 @@ describe.each(worlds)("$world: known digests", ({ make }) => {
   });
   afterEach(() => expect(world.openHandles()).toBe(0));
 
-  /** A client scans the source, up to its image; how many files were digested. */
+  /** Scans the source as a client does. Returns the image ID and the number of files that were hashed. */
   function scan(on: Shelf | null = shelf): { readonly image: ImageId; readonly digested: number } {
     let digested = 0;
     listed = 0;
@@ -58,7 +63,7 @@ describe.each(worlds)("$world: known digests", ({ make }) => {
       effects.push(...step(client, { kind: "disk_done", op, result }, NOW));
     }
     const index = client.sources.get(world.roots.source)?.index;
-    if (index == null) throw new Error("it was to be sealed");
+    if (index == null) throw new Error("expected a sealed index");
     return { image: index.image, digested };
   }
 
@@ -67,7 +72,7 @@ describe.each(worlds)("$world: known digests", ({ make }) => {
     inFolder(world, world.roots.source, path, use);
   const names = () => [...world.tree(shelf.folder).keys()];
 
-  test("only what was changed since is digested again, and the image is the same as without", () => {
+  test("rehashes only changed files, and produces the same image as an uncached scan", () => {
     expect(scan().digested).toBe(FILES);
     expect(scan().digested).toBe(0);
     for (const [folder, name, text] of [
@@ -87,7 +92,7 @@ describe.each(worlds)("$world: known digests", ({ make }) => {
     expect(scan()).toEqual({ image: again.image, digested: 0 });
   });
 
-  /** What a walk finds, beside digests. */
+  /** Returns the result of a directory walk, without the digests. */
   function walked(on: Shelf | null): unknown {
     const root = world.roots.source;
     const {
@@ -100,7 +105,7 @@ describe.each(worlds)("$world: known digests", ({ make }) => {
   }
   const name = (text: string) => text as FileName;
 
-  test("a folder is listed only if its names have changed, and a renamed one is not digested again", () => {
+  test("lists a directory only if its entries changed, and does not rehash a renamed directory", () => {
     scan();
     expect([scan().digested, listed]).toEqual([0, 0]);
     inSource("1", (dir) => calls.unlink(dir, name("100")));
@@ -112,7 +117,7 @@ describe.each(worlds)("$world: known digests", ({ make }) => {
     expect(scan(null).image).toBe(image);
   });
 
-  test("after each kind of change the tree and the warnings are those of a walk without a shelf", () => {
+  test("produces the same tree and warnings as an uncached walk after each kind of change", () => {
     const chmod = (file: string, mode: number) => (dir: Handle) =>
       calls.using(calls.openFile(dir, name(file)), (handle) => calls.setMode(handle, mode));
     const changes: readonly ((dir: Handle) => StorageProgram<void>)[] = [
@@ -140,7 +145,7 @@ describe.each(worlds)("$world: known digests", ({ make }) => {
     expect(walked(shelf)).toMatchObject({ closed: ["/1/1"], privileged: ["/1/4"] });
   });
 
-  test("bytes that are another make the whole file of digests count as absent", () => {
+  test("ignores the digest cache when it is corrupted or truncated", () => {
     const { image } = scan();
     const length = (world.tree(shelf.folder).get(shelf.file) ?? "").length - "600 ".length;
     for (const at of [0, 4, 17, 21, 30, 200, length - 1]) {
@@ -157,7 +162,7 @@ describe.each(worlds)("$world: known digests", ({ make }) => {
     expect(scan()).toEqual({ image, digested: FILES });
   });
 
-  test("digests that others could have written do not count; a folder that is not there is no trouble", () => {
+  test("ignores a cache file that other users can write, and tolerates a missing cache directory", () => {
     const { image } = scan();
     onShelf((dir) => calls.using(calls.openFile(dir, shelf.file), (file) => calls.setMode(file, 0o622)));
     expect(scan()).toEqual({ image, digested: FILES });
@@ -167,7 +172,7 @@ describe.each(worlds)("$world: known digests", ({ make }) => {
     expect(scan(nowhere)).toEqual({ image, digested: FILES });
   });
 
-  test("of many sources the digests that were written first go, and no other file", () => {
+  test("evicts the oldest cache files beyond 32, and leaves other entries alone", () => {
     onShelf((dir) => calls.makeDirectory(dir, "other" as FileName));
     for (let at = 0; at < 40; at++) scan({ ...shelf, file: `${at}.digests` as FileName });
     expect(names().filter((name) => name.endsWith(".digests"))).toHaveLength(32);
@@ -175,7 +180,7 @@ describe.each(worlds)("$world: known digests", ({ make }) => {
     expect(names()).toContain("other");
   });
 
-  test("a source of few files leaves nothing", () => {
+  test("writes no cache file for a source with few files", () => {
     plant(world, world.roots.source, { one: "1", two: "2" });
     expect(scan().digested).toBe(2);
     expect(scan().digested).toBe(2);

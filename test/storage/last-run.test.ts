@@ -1,4 +1,6 @@
-/** What the server that ran before has left of itself: the mark of its end, and what its clock showed. */
+/**
+ * Tests the records that a server leaves for its next start: the clean-shutdown marker and the saved wall-clock time.
+ */
 import { describe, expect, test } from "vitest";
 import type { UnixMs } from "../../kernel/ids.ts";
 import * as calls from "../../kernel/storage/calls.ts";
@@ -23,10 +25,10 @@ function start(world: World, tag = "r1") {
   return { wasClean, ranUntil, problems, complete };
 }
 
-describe.each(worlds)("in $world", ({ make }) => {
+describe.each(worlds)("$world", ({ make }) => {
   const world = freshWorld(make);
 
-  test("an end is marked once, and says nothing of the run after it", () => {
+  test("the clean-shutdown marker applies only to the next start", () => {
     expect(start(world)).toMatchObject({ wasClean: false, ranUntil: null });
     expect(run(world, { kind: "save_time", time: TIME, listed: [] }).ok).toBe(true);
     expect(run(world, { kind: "mark_clean" }).ok).toBe(true);
@@ -34,7 +36,7 @@ describe.each(worlds)("in $world", ({ make }) => {
     expect(start(world)).toMatchObject({ wasClean: false, ranUntil: TIME });
   });
 
-  test("a time that is damaged says nothing, is kept aside, and is told", () => {
+  test("backs up and reports a corrupted saved time, and treats the time as unknown", () => {
     run(world, { kind: "save_time", time: TIME, listed: [] });
     inFolder(world, world.roots.db, "", function* (top) {
       const bytes = yield* calls.using(calls.openFile(top, fileName("time")), (file) =>
@@ -49,7 +51,7 @@ describe.each(worlds)("in $world", ({ make }) => {
     expect(start(world, "r2")).toMatchObject({ ranUntil: null, problems: [] });
   });
 
-  test("a time that the disk does not let us read is no first start", () => {
+  test("does not mistake an unreadable saved time for a first start", () => {
     run(world, { kind: "save_time", time: TIME, listed: [] });
     const { ranUntil, problems } = start(failing(world, isCall("open_file", "time")));
     expect(ranUntil).toBe("unknown");
@@ -59,7 +61,7 @@ describe.each(worlds)("in $world", ({ make }) => {
     expect(start(world, "r2")).toMatchObject({ ranUntil: TIME, problems: [] });
   });
 
-  test("a mark that cannot be taken away counts as none", () => {
+  test("treats the shutdown as unclean when the marker cannot be deleted", () => {
     run(world, { kind: "mark_clean" });
     const { wasClean, problems } = start(failing(world, isCall("unlink", "clean")));
     expect(wasClean).toBe(false);
@@ -68,7 +70,7 @@ describe.each(worlds)("in $world", ({ make }) => {
 });
 
 test.each(["weak", "ordered"] as const)(
-  "a power cut after a start leaves no mark: %s directories",
+  "the marker does not reappear after a power cut that follows a start (%s crash model)",
   (model) => {
     for (let seed = 0; seed < 40; seed++) {
       const world = simWorld(model);
@@ -81,12 +83,15 @@ test.each(["weak", "ordered"] as const)(
   },
 );
 
-test.each(["weak", "ordered"] as const)("a power cut after the mark leaves it: %s directories", (model) => {
-  for (let seed = 0; seed < 40; seed++) {
-    const world = simWorld(model);
-    run(world, { kind: "save_time", time: TIME, listed: [] });
-    run(world, { kind: "mark_clean" });
-    world.disk.crash(belowOf(seed));
-    expect(start(world)).toMatchObject({ wasClean: true, ranUntil: TIME });
-  }
-});
+test.each(["weak", "ordered"] as const)(
+  "the clean-shutdown marker survives a power cut (%s crash model)",
+  (model) => {
+    for (let seed = 0; seed < 40; seed++) {
+      const world = simWorld(model);
+      run(world, { kind: "save_time", time: TIME, listed: [] });
+      run(world, { kind: "mark_clean" });
+      world.disk.crash(belowOf(seed));
+      expect(start(world)).toMatchObject({ wasClean: true, ranUntil: TIME });
+    }
+  },
+);

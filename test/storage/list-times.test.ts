@@ -1,4 +1,4 @@
-/** When the files of an image were changed, as a server tells it: what the disk says of each. */
+/** Tests how a server lists the modification times of an image's entries, which it reads from the disk. */
 import { beforeEach, describe, expect, test } from "vitest";
 import type { ImageId } from "../../kernel/ids.ts";
 import { addDirectory, addFile, build, createBuilder } from "../../kernel/index/builder.ts";
@@ -54,7 +54,7 @@ describe.each(worlds)("$world", ({ make }) => {
 
   const list = (from = 0): readonly number[] => timesIn(world, index.image, from);
 
-  test("each file and link has its own time, the root that of its folder, and other folders none", () => {
+  test("returns the mtime of each file, each symlink and the root, and zero for other directories", () => {
     const expected = Array.from(index.kinds, (kind, at) =>
       kind === KIND_DIRECTORY && at > 0 ? 0 : modifiedAt(world, pathOf(index, at)),
     );
@@ -63,37 +63,37 @@ describe.each(worlds)("$world", ({ make }) => {
     expect(world.openHandles()).toBe(0);
   });
 
-  test("a range is the end of the whole list, wherever it begins", () => {
+  test("returns the matching suffix of the full list for every start index", () => {
     const whole = list();
     for (let from = 0; from <= index.entryCount; from++) expect(list(from)).toEqual(whole.slice(from));
     expect(list(index.entryCount + 1)).toEqual([]);
   });
 
-  test("what is missing has no time, and the others have theirs", () => {
+  test("returns zero for missing entries and the real mtime for the others", () => {
     const whole = list();
     inImage(world, "/many/77", (dir, name) => calls.unlink(dir, name));
     inImage(world, "/sub", (dir, name) => removeTree(dir, name));
     const isGone = (at: number): boolean => /^\/(many\/77|sub\/.*)$/.test(pathOf(index, at));
-    const [, ...rest] = list(); // the folder itself has changed
+    const [, ...rest] = list(); // skip the root, whose mtime the removal changed
     expect(rest).toEqual(whole.slice(1).map((time, at) => (isGone(at + 1) ? 0 : time)));
   });
 
   test.each([
-    ["another size", "/many/77", (file: Handle) => calls.truncate(file, 9)],
-    ["another mode", "/file", (file: Handle) => calls.setMode(file, 0o755)],
-  ])("nothing is told of a tree in which a file has %s", (_, path, change) => {
+    ["the wrong size", "/many/77", (file: Handle) => calls.truncate(file, 9)],
+    ["the wrong mode", "/file", (file: Handle) => calls.setMode(file, 0o755)],
+  ])("fails when a file has %s", (_, path, change) => {
     inImage(world, path, (dir, name) => calls.using(calls.openForWrite(dir, name), change));
     expect(run(world, requestFor(world, index.image))).toMatchObject({ ok: false });
     expect(world.openHandles()).toBe(0);
   });
 
-  test("nothing is told of a tree that is not there", () => {
+  test("fails when the tree is missing", () => {
     inImage(world, "", (dir, name) => removeTree(dir, name));
     expect(run(world, requestFor(world, index.image))).toMatchObject({ ok: false, code: "missing" });
   });
 });
 
-test("an answer has a bound, and the next range begins behind it", () => {
+test("limits the entries per response, and continues from the next index", () => {
   const world = simWorld("weak");
   put(world, { file: "1" });
   const builder = createBuilder("blake2b/256", BLOCK_BYTES);
@@ -116,7 +116,10 @@ function timesIn(world: World, image: ImageId, from: number): readonly number[] 
   return Array.from({ length: bytes.length / 8 }, (_, at) => Number(view.getBigUint64(8 * at, true)));
 }
 
-/** @param path  in the image, or nothing for its own folder */
+/**
+ * Calls `use` with the parent directory and the name of an entry. `path` is relative to the image, and empty for its
+ * root.
+ */
 function inImage<T>(world: World, path: string, use: (dir: Handle, name: FileName) => StorageProgram<T>): T {
   const parts = `group/app${path}`.split("/").filter((part) => part !== "");
   const name = fileName(parts.pop() ?? "");

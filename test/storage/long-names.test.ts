@@ -1,4 +1,7 @@
-/** Images of names so long that nothing fits around them: 0.6.12 has taken them, and they are served like others. */
+/**
+ * Tests images whose names are too long for the usual prefixes and suffixes of temporary files. 0.6.12 accepted such
+ * names, so they must keep working.
+ */
 import { beforeEach, describe, expect, test } from "vitest";
 import type { VPath } from "../../kernel/ids.ts";
 import {
@@ -19,7 +22,7 @@ import {
   worlds,
 } from "./world.ts";
 
-/** `NAME.new.state` has 255 bytes. The names differ in their last letter alone. */
+/** `NAME.new.state` is exactly 255 bytes for these names, which differ only in their last letter. */
 const NAMES = ["a", "b"].map((last) => `${"n".repeat(244)}${last}`);
 const PATHS = NAMES.map((name) => `/key/group/${name}` as VPath);
 const GARDEN = { file: "1" };
@@ -34,7 +37,7 @@ describe.each(worlds)("$world", ({ make }) => {
 
   const images = () => below(world.tree(world.roots.images), "group");
 
-  test("they are replaced, each by its own, and nothing is left beside them", () => {
+  test("replaces two long-named images independently and leaves no temporary files", () => {
     const gardens = NAMES.map((name) => ({ file: name }));
     for (const [at, path] of PATHS.entries()) {
       put(world, gardens[at] ?? {}, { place: placeAt(world, path), stage: "s2", mode: "replace" });
@@ -45,7 +48,7 @@ describe.each(worlds)("$world", ({ make }) => {
     for (const [at, name] of NAMES.entries()) expect(below(images(), name)).toEqual(grown(gardens[at] ?? {}));
   });
 
-  test("a start finds them, and one that is gone is promised and fetched again", () => {
+  test("startup reports long-named images as missing, and they can be downloaded again", () => {
     plant(world, world.roots.images, {});
     const { found, problems } = restarted(world);
     expect(found).toMatchObject(PATHS.map((path) => ({ path, missing: true })));
@@ -54,7 +57,7 @@ describe.each(worlds)("$world", ({ make }) => {
     for (const name of NAMES) expect(below(images(), name)).toEqual(grown(GARDEN));
   });
 
-  test("a state that is damaged is kept under another name", () => {
+  test("backs up a corrupted state file that has a long name", () => {
     plant(
       world,
       world.roots.db,
@@ -65,7 +68,7 @@ describe.each(worlds)("$world", ({ make }) => {
     expect(problems).toEqual([expect.stringContaining("cannot be read as a state; kept as .nnn")]);
   });
 
-  test("a signature more is stored, and they are removed one by one", () => {
+  test("re-signs and removes long-named images", () => {
     const { image } = sealed.index;
     for (const path of PATHS) {
       const place = placeAt(world, path);
@@ -78,14 +81,14 @@ describe.each(worlds)("$world", ({ make }) => {
     expect([...images()]).toEqual([]);
   });
 
-  test("what is in a folder whose name has no room for that is brought again", () => {
+  test("replaces an image in a directory whose name has the maximum length", () => {
     const folder = "g".repeat(255);
     const place = placeAt(world, `/key/${folder}/app` as VPath);
     for (const stage of ["s1", "s2"]) upload(world, { place, sealed, stage, mode: "replace" });
     expect(below(below(world.tree(world.roots.images), folder), "app")).toEqual(grown(GARDEN));
   });
 
-  test("where a promise has no room the disk says so", () => {
+  test("fails with name_too_long when the upload record's name does not fit", () => {
     const place = placeAt(world, `/key/group/${"n".repeat(246)}` as VPath);
     const state = stateOf(sealed.index.image, 7);
     const promised = run(world, { kind: "put_promise", place, state, stage: "s1", mode: "append" });

@@ -1,3 +1,4 @@
+/** Tests the disk requests that read, write or copy several blocks at once. */
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { hashOfBlock, pathOf, placeOfBlock } from "../../kernel/index/view.ts";
 import type { DiskRequest } from "../../kernel/storage/request.ts";
@@ -36,7 +37,7 @@ function blocksOf({ index }: Sealed, count = index.blockCount) {
   };
 }
 
-describe.each(worlds)("$world: many blocks", ({ make }) => {
+describe.each(worlds)("$world: block batches", ({ make }) => {
   const world = freshWorld(make);
   let sealed: Sealed;
   beforeEach(() => {
@@ -59,7 +60,7 @@ describe.each(worlds)("$world: many blocks", ({ make }) => {
   const write = (bytes: Uint8Array) =>
     run(world, { kind: "write_blocks", place: place(), stage: "s", bytes, ...blocksOf(sealed) });
 
-  test("travel from a source to an image, and out of it", () => {
+  test("reads a batch from the source, writes it to a stage, and reads it from the stage and the image", () => {
     begin();
     const bytes = sources();
     expect(bytes.length).toBe(sealed.index.totalBytes);
@@ -80,7 +81,7 @@ describe.each(worlds)("$world: many blocks", ({ make }) => {
     expect(below(world.tree(world.roots.images), "group/app")).toEqual(grown(GARDEN));
   });
 
-  test("of which one is wrong: none is written", () => {
+  test("writes no block of a batch when one has the wrong hash", () => {
     begin();
     const bytes = sources().slice();
     bytes[bytes.length - 1] = 0;
@@ -90,7 +91,7 @@ describe.each(worlds)("$world: many blocks", ({ make }) => {
     expect(bytesOf(first)).toHaveLength(0);
   });
 
-  test("are copied inside a stage to the places of equal blocks", () => {
+  test("copies a staged block to the other locations that have the same content", () => {
     sealed = sealedOf(world, { one: "same", "b/two": "same", three: "3" });
     begin();
     write(sources());
@@ -115,7 +116,7 @@ describe.each(worlds)("$world: many blocks", ({ make }) => {
     expect(run(world, other)).toMatchObject({ ok: false, code: "block_hash_mismatch" });
   });
 
-  test("of a source end before the first that has changed", () => {
+  test("ends a source read before the first block that has changed", () => {
     const before = sources(2);
     plant(world, world.roots.source, { ...GARDEN, "a/two": "2x" });
     const [first = 0] = blocksOf(sealed).lengths;

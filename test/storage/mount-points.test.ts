@@ -1,4 +1,7 @@
-/** Storage programs leave volumes alone that are mounted inside a tree, and work through mounts above it. */
+/**
+ * Tests that storage routines never touch a volume that is mounted inside an image, and that they work through mounts
+ * above it.
+ */
 import { expect, test } from "vitest";
 import { piecesOf } from "../../kernel/index/pieces.ts";
 import type { ByteString } from "../../kernel/text.ts";
@@ -38,7 +41,7 @@ function scrub(world: World, { index }: Sealed): readonly (string | null)[] {
   ];
 }
 
-/** Commits a version whose tree can become a spare. */
+/** Commits a version and returns its file generations, so that its tree can later be recycled as a spare tree. */
 function putWithDescent(
   world: World,
   garden: Garden,
@@ -70,7 +73,7 @@ describeWithMounts((world) => {
   };
   const liveTree = () => below(world.tree(world.roots.images), "group/app");
 
-  test("a scrub and the search for files written by a check skip volumes, and find damage beside them", () => {
+  test("the scrub and the search for hook writes skip mounted volumes, but still find damage next to them", () => {
     const sealed = put(world, FIRST);
     const { image } = sealed.index;
     plant(world, world.roots.images, {}, ["group", "app", "var", "cache"]);
@@ -86,7 +89,7 @@ describeWithMounts((world) => {
     expect(scrub(world, sealed)[0]).toBe("/z/last differs");
   });
 
-  test("blocks are never served from a volume", () => {
+  test("never serves blocks from a mounted volume", () => {
     put(world, FIRST);
     mountAll("app");
     for (const file of ["/conf/app.ini", "/photos/upload"] as ByteString[]) {
@@ -99,7 +102,7 @@ describeWithMounts((world) => {
     }
   });
 
-  test("the next version takes nothing from a volume, and the deletion of the replaced one reports it", () => {
+  test("the next version reuses nothing from a mounted volume, and deleting the old tree reports the mount", () => {
     const { index } = put(world, FIRST);
     mountAll("app");
     put(world, SECOND, { stage: "s2", mode: "replace", sources: [{ path: PATH, image: index.image }] });
@@ -149,7 +152,7 @@ describeWithMounts((world) => {
     expect(world.areVolumesIntact()).toBe(true);
   });
 
-  test("a spare with a bind-mounted file is not recycled", () => {
+  test("does not recycle a spare tree that contains a bind-mounted file", () => {
     const first = putWithDescent(world, FIRST, 0);
     const after = ({ sealed: { index }, descent: { ages } }: typeof first, spare: Spare | null) => ({
       sources: [{ path: PATH, image: index.image }],
@@ -174,7 +177,7 @@ describeWithMounts((world) => {
     expect(scrub(world, third.sealed)).toEqual([null, null]);
   });
 
-  test("a start finishes an interrupted commit although volumes were mounted since", () => {
+  test("startup finishes an interrupted commit even if volumes were mounted in the meantime", () => {
     const commit = upToCommit(world, { sealed: sealedOf(world, FIRST) });
     expect(run(failing(world, isCall("create_file", ".tmp.app.floor.floor")), commit).ok).toBe(false);
     mountAll("app");

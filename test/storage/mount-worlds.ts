@@ -1,4 +1,4 @@
-/** Storage worlds in which a test can mount volumes below the directory of images. */
+/** Storage test environments in which a test can mount volumes below the image directory. */
 import { mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { afterEach, beforeEach, describe } from "vitest";
@@ -7,7 +7,10 @@ import { bindMount, canMountVolumes, unmountBelow } from "../rig/volumes.ts";
 import { realWorld, simWorld, type World } from "./world.ts";
 
 export type MountWorld = World & {
-  /** Bind-mounts a volume of the same file system. A directory has the files `upload` and `uploads/upload`. */
+  /**
+   * Bind-mounts a volume from the same file system. A directory volume contains the files `upload` and
+   * `uploads/upload`.
+   */
   mount(path: string, isReadOnly?: boolean): void;
   unmountAll(): void;
   areVolumesIntact(): boolean;
@@ -61,7 +64,7 @@ function fingerprint(path: string): string {
   return `${status.mode} ${status.nlink} ${status.ctimeMs} ${content}`;
 }
 
-/** Runs a suite on the simulated disk, and with real mounts where the user may mount. */
+/** Runs a suite on the simulated disk, and also with real mounts if the user has permission to mount. */
 export function describeWithMounts(suite: (world: MountWorld) => void): void {
   const run = (make: () => MountWorld | Promise<MountWorld>) => (): void => {
     const world = {} as MountWorld;

@@ -1,4 +1,7 @@
-/** Blocks that have moved in a file are found in its older version, and only blocks with the right hash count. */
+/**
+ * Tests the search for blocks that have shifted within a file since its previous version. Weak checksums only suggest
+ * candidates; a block is reused only if its hash matches.
+ */
 import fc from "fast-check";
 import { afterEach, describe, expect, test } from "vitest";
 import { DEFAULT_LIMITS } from "../../kernel/config.ts";
@@ -23,7 +26,7 @@ import {
   worlds,
 } from "./world.ts";
 
-/** By the definition in `kernel/storage/call.ts`. */
+/** Reference implementation of the weak checksum, as defined in `kernel/storage/call.ts`. */
 function plainSum(block: Uint8Array): string {
   let [sum, weighted] = [0n, 0n];
   for (const [at, byte] of block.entries()) {
@@ -46,7 +49,7 @@ function randomBytes(seed: number, length: number): Uint8Array {
   return Uint8Array.from({ length }, () => below(256));
 }
 
-describe.each(worlds)("$world: moved blocks", ({ make }) => {
+describe.each(worlds)("$world: shifted blocks", ({ make }) => {
   const world = freshWorld(make);
   afterEach(() => expect(world.openHandles()).toBe(0));
 
@@ -62,10 +65,10 @@ describe.each(worlds)("$world: moved blocks", ({ make }) => {
     });
   }
 
-  const someBytes = fc.uint8Array({ max: 2, maxLength: 60 }); // few values, so that sums meet
+  const someBytes = fc.uint8Array({ max: 2, maxLength: 60 }); // few distinct values, so that checksums collide
   const sizes = fc.integer({ min: 1, max: 9 });
 
-  test("sums are what their definition says", () => {
+  test("weak checksums match the reference implementation", () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 60 }), sizes, (bytes, size) => {
         const sums = inFile(bytes, (file) => calls.sumBlocks(file, 0, bytes.length, size));
@@ -78,7 +81,7 @@ describe.each(worlds)("$world: moved blocks", ({ make }) => {
     );
   });
 
-  test("a search ends at the first wanted sum, and goes on behind blocks that are not wanted", () => {
+  test("the search stops at the first wanted checksum and skips over unwanted blocks", () => {
     fc.assert(
       fc.property(someBytes, someBytes, sizes, fc.nat(255), (blocks, bytes, size, bits) => {
         const whole = blocks.subarray(0, blocks.length - (blocks.length % size));
@@ -101,7 +104,9 @@ describe.each(worlds)("$world: moved blocks", ({ make }) => {
     );
   });
 
-  /** An image with one large file, and the stage of the next one, whose file is `bytes`. */
+  /**
+   * Commits an image with one large file, and prepares the stage of a new version in which that file contains `bytes`.
+   */
   function replaced(before: Uint8Array, bytes: Uint8Array, name = "large") {
     const place = placeAt(world);
     const old = put(world, { [name]: byteString(before) });
@@ -136,7 +141,7 @@ describe.each(worlds)("$world: moved blocks", ({ make }) => {
   const at = 2 * BLOCK_BYTES + 7;
   const longer = Buffer.concat([old.subarray(0, at), randomBytes(2, 1_000), old.subarray(at)]);
 
-  test("all blocks behind an insertion are found, also the short one at the end", () => {
+  test("finds all blocks after an insertion, including the short final block", () => {
     const { search, place } = replaced(old, longer);
     expect(search()).toEqual([3, 4, 5, 6]);
     const file = {
@@ -148,47 +153,47 @@ describe.each(worlds)("$world: moved blocks", ({ make }) => {
     expect(Buffer.compare(bytes, longer.subarray(3 * BLOCK_BYTES))).toBe(0);
   });
 
-  test("all blocks behind a deletion are found", () => {
+  test("finds all blocks after a deletion", () => {
     const shorter = Buffer.concat([old.subarray(0, at), old.subarray(at + 40_000)]);
     expect(replaced(old, shorter).search()).toEqual([3, 4]);
   });
 
-  describe("after 16 blocks without a find, with a sample in every four", () => {
+  describe("sampling one block in four after 16 blocks without a match", () => {
     const AFTER = 16 * BLOCK_BYTES;
     const long = randomBytes(3, 40 * BLOCK_BYTES);
     const from = (block: number, count: number) =>
       long.subarray(block * BLOCK_BYTES + 5, (block + count) * BLOCK_BYTES + 5);
 
-    test("a long piece is found from its beginning, and then a short one behind it", () => {
+    test("finds a long range from its start, and then a short range after it", () => {
       const { search, sums } = replaced(long, Buffer.concat([from(21, 5), from(30, 1), from(0, 0.5)]));
       expect(search(sums, AFTER)).toEqual([0, 1, 2, 3, 4, 5]);
     });
 
-    test("a piece between two samples is not searched, and one at the end is", () => {
+    test("misses a range between two samples, but finds one at the end of the file", () => {
       const { search, sums } = replaced(long, Buffer.concat([from(21, 2), from(38, 1), from(0, 0.5)]));
       expect(search(sums, AFTER)).toEqual([2]);
     });
   });
 
-  test("far behind the last find, a piece of a sixteenth of that way is found whole", () => {
+  test("finds a whole range that is one sixteenth as long as its distance from the last match", () => {
     const long = randomBytes(4, 128 * BLOCK_BYTES);
     const piece = long.subarray(100 * BLOCK_BYTES + 5, 108 * BLOCK_BYTES + 5);
     const { search, sums } = replaced(long, Buffer.concat([piece, randomBytes(5, 100)]));
     expect(search(sums, BLOCK_BYTES)).toEqual([0, 1, 2, 3, 4, 5, 6, 7]);
   });
 
-  test("a file that was renamed is searched, too", () => {
-    // It begins as before: the first two blocks are taken without a search.
+  test("searches the previous version of a renamed file", () => {
+    // The first two blocks are unchanged, so they are reused without a search.
     expect(replaced(old, longer, "larger").search()).toEqual([3, 4, 5, 6]);
   });
 
-  test("sums that lie find nothing wrong", () => {
+  test("never reuses a wrong block when the checksums are false", () => {
     const { search, sums } = replaced(old, longer);
     const turned = Buffer.concat([sums.subarray(SUM_BYTES), sums.subarray(0, SUM_BYTES)]);
-    expect(search(turned)).toEqual([6]); // the end of the file is compared without its sum
+    expect(search(turned)).toEqual([6]); // the final block is compared without a checksum
   });
 
-  test("the sums of a committed file are those of its source", () => {
+  test("a committed file has the same checksums as its source", () => {
     const place = placeAt(world);
     const sealed = sealedOf(world, { large: byteString(old) });
     const { image } = sealed.index;

@@ -1,4 +1,7 @@
-/** Destinations that take two names for one, or short names alone. */
+/**
+ * Tests uploads to file systems that treat different names as equal (by case or Unicode form) or that limit the length
+ * of names.
+ */
 import { describe, expect, test } from "vitest";
 import { joinVPath } from "../../kernel/ids.ts";
 import { programOf } from "../../kernel/storage/program.ts";
@@ -43,7 +46,7 @@ function folding(rule: NameRule, model: "weak" | "ordered" = "weak"): SimWorld {
   return world;
 }
 
-/** Everything up to where the first block would be asked for. */
+/** Runs an upload up to the point where it would request the first block. */
 function prepared(world: World, sealed: Sealed, stage = "s1", path = PATH): DiskResult {
   const { image } = sealed.index;
   const place = placeAt(world, path);
@@ -57,10 +60,22 @@ function prepared(world: World, sealed: Sealed, stage = "s1", path = PATH): Disk
 
 type Case = readonly [what: string, rule: NameRule, garden: Garden, code: string, detail: string];
 const REFUSED: readonly Case[] = [
-  ["two files", CASE, { README: "a", readme: "b" }, "index_conflict", "/README and /readme collide"],
-  ["a file and a directory", CASE, { "d/A/x": "1", "d/a": "2" }, "index_conflict", "/d/a and /d/A collide"],
-  ["two directories", CASE, { "Ab/x": "1", "aB/y": "2" }, "index_conflict", "/Ab and /aB collide"],
-  ["a link and a file", CASE, { l: { to: "L" }, L: "" }, "index_conflict", "/L and /l collide"],
+  [
+    "two colliding files",
+    CASE,
+    { README: "a", readme: "b" },
+    "index_conflict",
+    "/README and /readme collide",
+  ],
+  [
+    "a file and a directory that collide",
+    CASE,
+    { "d/A/x": "1", "d/a": "2" },
+    "index_conflict",
+    "/d/a and /d/A collide",
+  ],
+  ["two colliding directories", CASE, { "Ab/x": "1", "aB/y": "2" }, "index_conflict", "/Ab and /aB collide"],
+  ["a link and a file that collide", CASE, { l: { to: "L" }, L: "" }, "index_conflict", "/L and /l collide"],
   [
     "two forms of a letter",
     FORM,
@@ -69,7 +84,7 @@ const REFUSED: readonly Case[] = [
     "/cafe\\xcc\\x81 and /caf\\xc3\\xa9 collide",
   ],
   [
-    "of three names the two that are one",
+    "two colliding names among three",
     FORM,
     { [utf8(E)]: "1", [utf8("\u00c9")]: "2", [utf8(EACUTE)]: "3" },
     "index_conflict",
@@ -91,9 +106,9 @@ const REFUSED: readonly Case[] = [
   ],
 ];
 
-describe.each(["weak", "ordered"] as const)("memory, %s directories", (model) => {
+describe.each(["weak", "ordered"] as const)("simulated disk, %s crash model", (model) => {
   test.each(REFUSED)(
-    "BI19 BF10 %s: refused before there is a stage, and nothing is left at the destination",
+    "rejects an image with %s before creating a stage, and leaves nothing behind",
     (_, rule, garden, code, detail) => {
       const world = folding(rule, model);
       put(world, { old: "old" }, { stage: "s0" });
@@ -110,7 +125,7 @@ describe.each(["weak", "ordered"] as const)("memory, %s directories", (model) =>
   );
 });
 
-test("BF10 an image whose own name leaves no room there is refused, and given up without a trace", () => {
+test("rejects an image whose own name is too long for the file system, and aborts cleanly", () => {
   const world = folding(SHORT);
   const sealed = sealedOf(world, { plain: "1" });
   const [fits, long] = [113, 140].map(
@@ -124,27 +139,30 @@ test("BF10 an image whose own name leaves no room there is refused, and given up
   expect(codeOf(run(world, { kind: "abort", place: placeAt(world, fits), stage: "s1" }))).toBe("fine");
 });
 
-test.each(worlds)("$world: where each name is its own, all of them are one image", async ({ make }) => {
-  const world = await make();
-  const garden: Garden = Object.assign({}, ...REFUSED.map(([, , each]) => each), {
-    "A/README": "",
-    "A/readme": "r",
-  });
-  put(world, garden);
-  const tree = world.tree(world.roots.images);
-  expect(below(tree, "group/app")).toEqual(grown(garden));
-  expect([...tree.keys()].filter((path) => path.includes(".tmp."))).toEqual([]);
-  expect(world.openHandles()).toBe(0);
-  world.end();
-});
+test.each(worlds)(
+  "$world: stores all of the colliding names in one image when the file system distinguishes them",
+  async ({ make }) => {
+    const world = await make();
+    const garden: Garden = Object.assign({}, ...REFUSED.map(([, , each]) => each), {
+      "A/README": "",
+      "A/readme": "r",
+    });
+    put(world, garden);
+    const tree = world.tree(world.roots.images);
+    expect(below(tree, "group/app")).toEqual(grown(garden));
+    expect([...tree.keys()].filter((path) => path.includes(".tmp."))).toEqual([]);
+    expect(world.openHandles()).toBe(0);
+    world.end();
+  },
+);
 
-test("a folding destination takes an image that has no such names", () => {
+test("a case-insensitive file system accepts an image without colliding names", () => {
   const world = folding(CASE);
   put(world, { README: "1", "d/readme": "2" });
   expect(below(world.tree(world.roots.images), "group/app")).toEqual(grown({ README: "1", "d/readme": "2" }));
 });
 
-/** Calls that change or look at the destination, by kind. */
+/** Prepares a stage for the tree, and returns the kind of each file-system call made. */
 function callsOf(garden: Garden): readonly string[] {
   const world = simWorld("weak");
   const sealed = sealedOf(world, garden);
@@ -157,19 +175,19 @@ function callsOf(garden: Garden): readonly string[] {
   return calls;
 }
 
-test("an image without such names costs no call more, and one with them a few", () => {
+test("makes no extra calls for ordinary names, and only a few for names that may collide", () => {
   const plain = callsOf({ README: "1", "d/readme": "2", [utf8(`caf${E}`)]: "3", ["n".repeat(143)]: "4" });
   const alike = callsOf({ README: "1", readme: "2", "d/README": "3", "d/readme": "4" });
   const isChange = (call: string): boolean => ["make_directory", "create_file", "unlink"].includes(call);
   expect(plain.filter(isChange)).toEqual(callsOf({ one: "1" }).filter(isChange));
   expect(plain.length).toBe(callsOf({ one: "1" }).length);
   const made = (calls: readonly string[]) => calls.filter((call) => call === "create_file").length;
-  expect(made(alike) - made(plain)).toBe(2); // the same two names of two directories
+  expect(made(alike) - made(plain)).toBe(2); // both directories have the same pair, probed once
 });
 
-test("a trial of many names that may be one lets others run, again and again", () => {
+test("yields regularly while probing many names that may collide", () => {
   const world = simWorld("weak");
-  // `a` and nine marks that are not seen.
+  // Each name is `a` followed by nine invisible characters.
   const marks = (at: number) =>
     at.toString(2).padStart(9, "0").replaceAll("0", "\u200c").replaceAll("1", "\u200d");
   const names = Array.from({ length: 512 }, (_, at) => [utf8(`a${marks(at)}`), ""]);
@@ -192,7 +210,7 @@ test("a trial of many names that may be one lets others run, again and again", (
 });
 
 test.each(["weak", "ordered"] as const)(
-  "memory, %s directories: a cut before any call of a trial, or a refusal of it, leaves nothing that lasts",
+  "a power cut or I/O error at any call of the name probe leaves nothing after recovery (%s crash model)",
   (model) => {
     let cuts = 0;
     for (let at = 0; ; at++) {
@@ -207,7 +225,7 @@ test.each(["weak", "ordered"] as const)(
         world.disk.setFaultHook(({ call }) => {
           if (calls++ !== at) return null;
           if (how === "cut") throw new PowerCut();
-          return call === "close" ? null : "io"; // a handle that is not closed is no matter of names
+          return call === "close" ? null : "io"; // a failed close is out of scope here
         });
         const prepare = prepareOf(place, image, "s1");
         let result: DiskResult | null = null;

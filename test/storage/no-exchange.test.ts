@@ -1,8 +1,11 @@
+/**
+ * Tests the startup check that the file system can exchange two directories atomically, which every replace depends on.
+ */
 import { expect, test } from "vitest";
 import { adoptRequest, failing, run, worlds } from "./world.ts";
 
 test.each(worlds)(
-  "$world: a file system that cannot swap directories is refused at the start, and left as it was",
+  "$world: startup rejects a file system that cannot exchange directories, and leaves it unchanged",
   async ({ make }) => {
     const world = await make();
     const before = world.tree(world.roots.images);

@@ -1,4 +1,4 @@
-/** What an image finds here of its neighbours, when they were made by another scanner. */
+/** Tests local file reuse when an existing image was indexed with a different hash algorithm. */
 import { afterEach, describe, expect, test } from "vitest";
 import { done, freshWorld, PATH, placeAt, prepareOf, put, worlds } from "./world.ts";
 
@@ -6,7 +6,7 @@ describe.each(worlds)("$world", ({ make }) => {
   const world = freshWorld(make);
   afterEach(() => expect(world.openHandles()).toBe(0));
 
-  test("a neighbour whose index has another hash is left alone, and the rest is fetched", () => {
+  test("skips a local image that uses a different hash algorithm, and still reuses the others", () => {
     const sealed = put(world, { file: "content" });
     const other = done(world, "sealed", {
       kind: "seal_index",

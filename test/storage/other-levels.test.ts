@@ -1,4 +1,7 @@
-/** `num-levels` was changed: what is there from before is neither served nor lost, and the operator hears of it. */
+/**
+ * Tests images that were stored before `num-levels` changed. They are neither served nor deleted, and the server
+ * reports them to the operator.
+ */
 import { expect, test } from "vitest";
 import type { ImageId, VPath } from "../../kernel/ids.ts";
 import {
@@ -17,7 +20,7 @@ import {
   uploadedTo,
 } from "./world.ts";
 
-// Folders of states may be called like files of ours.
+// The names of state directories may resemble the server's own temporary and state files.
 const PATHS = ["/key/.tmp.old/v1", "/key/group/app", "/key/web.state/cur"] as VPath[];
 
 function startedWith(world: SimWorld, numLevels: number, tag: string) {
@@ -26,7 +29,7 @@ function startedWith(world: SimWorld, numLevels: number, tag: string) {
   return { recovered, trees };
 }
 
-test.each([1, 3, 4])("images of 2 levels where %s are configured stay, and are told once", (numLevels) => {
+test.each([1, 3, 4])("preserves and reports two-level images once when num-levels is %s", (numLevels) => {
   const { world } = uploadedTo(PATHS);
   const before = startedWith(world, 2, "r1");
   for (const tag of ["r2", "r3"]) {
@@ -45,7 +48,7 @@ test.each([1, 3, 4])("images of 2 levels where %s are configured stay, and are t
   expect(startedWith(world, 2, "r4").recovered).toMatchObject({ ...before.recovered, wasClean: false });
 });
 
-test("a folder that has no states any more is none of them", () => {
+test("does not report a directory that has no state files left", () => {
   const { world } = uploadedTo(PATHS);
   plant(world, world.roots.db, { "app.floor": "" }, ["signatures", "key", "group"]);
   for (const gone of [".tmp.old", "web.state"]) plant(world, world.roots.db, {}, ["signatures", "key", gone]);
@@ -53,7 +56,7 @@ test("a folder that has no states any more is none of them", () => {
   expect(recovered.problems.filter((each) => each.includes("num-levels"))).toEqual([]);
 });
 
-test("a directory that is added while the server runs is looked through in the same way", () => {
+test("checks a base directory that is added at run time in the same way", () => {
   const { world } = uploadedTo(PATHS);
   done(world, "recovered", { kind: "recover", keys: [], tag: "r1" });
   const { found, problems, complete } = done(world, "adopted", adoptRequest(world, "r2", 1));
@@ -61,11 +64,11 @@ test("a directory that is added while the server runs is looked through in the s
 });
 
 test.each([
-  ["in a kept image", "/key/app", "/key/app/v1"],
-  ["further down in one", "/key/app", "/key/app/group/v1"],
-  ["in the place of a folder with kept images", "/key/group/app", "/key/group"],
-  ["further up", "/key/group/app/v1", "/key/group"],
-])("nothing is uploaded %s, and others go on", (_, kept, path) => {
+  ["directly inside an existing image", "/key/app", "/key/app/v1"],
+  ["deep inside an existing image", "/key/app", "/key/app/group/v1"],
+  ["to the parent of an existing image", "/key/group/app", "/key/group"],
+  ["to a higher ancestor of an existing image", "/key/group/app/v1", "/key/group"],
+])("rejects an upload %s, but accepts other paths", (_, kept, path) => {
   const { world, image } = uploadedTo([kept as VPath]);
   const before = [world.tree(world.roots.images), world.tree(world.roots.db)];
   const promise = (to: string, stage: string) =>
@@ -89,7 +92,7 @@ test.each([
 test.each([
   ["/key/app", "/key/app/v1"],
   ["/key/group/app", "/key/group"],
-])("an image that is promised and not here yet keeps its place: %s", (kept, path) => {
+])("protects the path of the pending upload %s from uploads at another depth", (kept, path) => {
   const world = simWorld("weak");
   const ask = { kind: "put_promise", state: stateOf("ab".repeat(32) as ImageId, 9), mode: "append" } as const;
   expect(run(world, { ...ask, place: placeAt(world, kept as VPath), stage: "s1" }).ok).toBe(true);
@@ -97,7 +100,7 @@ test.each([
   expect(codeOf(refused)).toBe("images_of_other_levels");
 });
 
-test("where all images of a folder were removed, an image takes its place", () => {
+test("accepts an image in place of a directory whose images were all removed", () => {
   const { world, image } = uploadedTo(["/key/group/app" as VPath]);
   const floor = { timestamp: 7, image };
   const place = placeAt(world, "/key/group/app" as VPath);
@@ -112,7 +115,7 @@ test("where all images of a folder were removed, an image takes its place", () =
   });
 });
 
-test("what a server of 0.6.12 has put into an image is not removed with it", () => {
+test("refuses to remove an image inside which a 0.6.12 server has stored another image", () => {
   const { world, image } = uploadedTo(["/key/group/app" as VPath]);
   plant(world, world.roots.db, { "v1.state": "" }, ["signatures", "key", "group", "app"]);
   const before = world.tree(world.roots.images);
@@ -122,7 +125,7 @@ test("what a server of 0.6.12 has put into an image is not removed with it", () 
   expect(world.tree(world.roots.images)).toEqual(before);
 });
 
-test("a start takes nothing out of a kept image, whatever is called like a file of ours in it", () => {
+test("startup does not delete files inside an image of another depth, even if they look temporary", () => {
   const { world, image } = uploadedTo(["/key/app/v1" as VPath]);
   const place = placeAt(world, "/key/app/v1" as VPath);
   done(world, "done", { kind: "remove", place, floor: { timestamp: 7, image }, stage: "s2" });

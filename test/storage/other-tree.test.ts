@@ -1,4 +1,7 @@
-/** A start tells a tree that a backup or another disk has put at a path from the one that was committed there. */
+/**
+ * Tests that startup detects when the tree at a path is not the committed one, for example after a restore from backup
+ * or a disk swap.
+ */
 import { beforeEach, describe, expect, test } from "vitest";
 import * as calls from "../../kernel/storage/calls.ts";
 import { putFloor, readFloor } from "../../kernel/storage/floor.ts";
@@ -30,26 +33,26 @@ describe.each(worlds)("$world", ({ make }) => {
     return found[0]?.isOther;
   }
 
-  /** As if a copy of another time were there. */
+  /** Changes the tree's modification time, as restoring an older copy would. */
   function putBack(): void {
     inFolder(world, world.roots.images, "group/app", (tree) => calls.setTimes(tree, 1_000_000));
   }
 
-  test("what was committed is no other, also after a new signature and another start", () => {
+  test("recognises the committed tree after it is re-signed and across restarts", () => {
     expect(isOther()).toBe(false);
     const state = stateOf(sealed.index.image, 50);
     run(world, { kind: "put_state", place: placeAt(world), state, supersedes: null });
     expect([isOther(), isOther()]).toEqual([false, false]);
   });
 
-  test("what was put back is another, until the image is committed again", () => {
+  test("reports a restored tree as substituted until the image is committed again", () => {
     putBack();
     expect([isOther(), isOther()]).toEqual([true, true]);
     upload(world, { sealed, stage: "s2" });
     expect(isOther()).toBe(false);
   });
 
-  test("where no time was noted nothing is another", () => {
+  test("does not report a substitution when the floor file has no tree time", () => {
     inFolder(world, world.roots.db, "signatures/key/group", function* (states) {
       yield* putFloor(states, "app", { ...(yield* readFloor(states, "app")), treeTime: null });
     });

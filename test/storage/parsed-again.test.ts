@@ -1,10 +1,11 @@
+/** Tests the cache of parsed indexes, which must never change the result of a request. */
 import { expect, test } from "vitest";
 import { digestBytes } from "../digest.ts";
 import { parseIndex } from "../../kernel/index/parse.ts";
 import { borrow, giveBack, ownIndex, takeParsed } from "../../kernel/storage/parsed-indexes.ts";
 import { codeOf, done, run, sealedOf, simWorld } from "./world.ts";
 
-test("an index whose text differs only around the parsed body is parsed and judged anew", () => {
+test("parses and validates an index again when its header or footer differs from the cached one", () => {
   const world = simWorld("weak");
   const { index, text } = sealedOf(world, { file: "1", other: "2" });
   const { image } = index;
@@ -21,7 +22,7 @@ test("an index whose text differs only around the parsed body is parsed and judg
   expect(codeOf(store(text))).toBe("fine");
 });
 
-test("what is sent to another thread leaves the parsed index as it is", () => {
+test("the cached index stays intact when a returned copy is transferred to another thread", () => {
   const world = simWorld("weak");
   const { index, text } = sealedOf(world, { file: "1", "sub/link": { to: "../file" } });
   const { image } = index;
@@ -35,7 +36,7 @@ test("what is sent to another thread leaves the parsed index as it is", () => {
   expect(done(world, "index", { kind: "load_index", image }).index).toEqual(index);
 });
 
-test("an index of another thread is used for its own text alone, and until it is given back", () => {
+test("uses an index shared by another thread only for identical text, and only until its last release", () => {
   const world = simWorld("weak");
   const { index } = sealedOf(world, { "lent to another thread": "1" });
   const lent = { index, around: "header and footer" };
@@ -43,7 +44,7 @@ test("an index of another thread is used for its own text alone, and until it is
   borrow(lent);
   expect(takeParsed(index.image, lent.around)).toBe(index);
   expect(takeParsed(index.image, "another header")).toBeNull();
-  borrow(lent); // by another program
+  borrow(lent); // a second routine borrows the same index
   giveBack(lent);
   expect(takeParsed(index.image, lent.around)).toBe(index);
   giveBack(lent);

@@ -1,3 +1,4 @@
+/** Tests how writes of the state file and of the upload record interact when they concern different versions. */
 import { expect, test } from "vitest";
 import type { ImageId } from "../../kernel/ids.ts";
 import { rename } from "../../kernel/storage/calls.ts";
@@ -19,7 +20,7 @@ import {
 const OTHER = "ab".repeat(32) as ImageId;
 const PROMISE = "signatures/key/group/app.new.state";
 
-test("new signatures of what is here drop the promise that loses to them, and no other", () => {
+test("re-signing the committed image deletes only the upload record that it supersedes", () => {
   const world = simWorld("weak");
   const sealed = put(world, { file: "1" });
   const place = placeAt(world);
@@ -44,7 +45,7 @@ test("new signatures of what is here drop the promise that loses to them, and no
   expect(codeOf(late)).toBe("index_missing");
 });
 
-test("a smaller promise is refused beside an image that stands, and taken where nothing stands any more", () => {
+test("rejects an older upload while the committed tree exists, and accepts it once the tree is gone", () => {
   const world = simWorld("weak");
   put(world, { file: "1" });
   const place = placeAt(world);

@@ -1,4 +1,7 @@
-/** Two uploads of one path: the disk fails for the second one, and the first one is still promised. */
+/**
+ * Tests that the upload record of a first upload survives when the disk fails while a second upload to the same path is
+ * being recorded.
+ */
 import { expect, test } from "vitest";
 import type { ImageId } from "../../kernel/ids.ts";
 import { codeOf, done, failing, placeAt, run, stateOf, type World, worlds } from "./world.ts";
@@ -6,13 +9,16 @@ import { codeOf, done, failing, placeAt, run, stateOf, type World, worlds } from
 const PROMISE = "signatures/key/group/app.new.state";
 const [FIRST, SECOND] = ["11".repeat(32), "22".repeat(32)] as [ImageId, ImageId];
 
-/** Every sync fails from the `nth` on: of the folders on the way, of the file, of the folder that has its name. */
+/**
+ * Returns a world in which every sync fails from the `nth` onwards. A write syncs the ancestor directories, the file,
+ * and then its parent.
+ */
 function failingFrom(world: World, nth: number): World {
   let syncs = 0;
   return failing(world, ({ call }) => call === "sync" && ++syncs >= nth);
 }
 
-test.each(worlds)("whichever sync fails: $world", async ({ make }) => {
+test.each(worlds)("keeps the previous upload record whichever sync fails: $world", async ({ make }) => {
   const world = await make();
   const place = placeAt(world);
   const put = (image: ImageId, time: number) =>

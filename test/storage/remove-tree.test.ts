@@ -1,3 +1,4 @@
+/** Tests recursive deletion in the presence of mount points and entries that cannot be removed. */
 import { describe, expect, test } from "vitest";
 import { FsFailure } from "../../kernel/storage/call.ts";
 import { removeTree } from "../../kernel/storage/remove-tree.ts";
@@ -6,7 +7,7 @@ import { failing, fileName, freshWorld, inFolder, isCall, plant, type World, wor
 
 const TREE = { "t/a/1": "x", "t/m/covered": "x", "t/m.conf": "x", "t/z/deep/1": "x", "t/z/2": "x" };
 
-/** Removes `t`, and returns the message of the failure with paths relative to the root. */
+/** Removes the tree `t`. Returns null on success, or else the error message with paths relative to the root. */
 function remove(world: World): string | null {
   try {
     inFolder(world, world.roots.images, "", (dir) => removeTree(dir, fileName("t")));
@@ -49,7 +50,7 @@ describeWithMounts((world) => {
 describe.each(worlds)("$world", ({ make }) => {
   const world = freshWorld(make);
 
-  test("continues past entries that cannot be removed, and names one of each directory", () => {
+  test("continues past entries that cannot be removed, and reports one per directory", () => {
     plant(world, world.roots.images, { ...TREE, "t/z/1": "x", "t/a/new\nline/1": "x" });
     const denied = failing(
       world,

@@ -1,4 +1,7 @@
-/** A removal: its floor, its conditions, and calls that fail. Power cuts are in `test/sim/sweep.test.ts`. */
+/**
+ * Tests the removal of an image: its tombstone, its preconditions, and failing calls. `test/sim/sweep.test.ts` covers
+ * power cuts.
+ */
 import { describe, expect, test } from "vitest";
 import type { ImageId } from "../../kernel/ids.ts";
 import { unlink } from "../../kernel/storage/calls.ts";
@@ -25,10 +28,10 @@ import {
 } from "./world.ts";
 
 const TREE: Garden = { file: "content ".repeat(100), "in/side": { run: "tool" } };
-const TIMESTAMP = 7; // of every upload of these worlds
+const TIMESTAMP = 7; // the default for uploads in these tests
 const OTHER = "ab".repeat(32) as ImageId;
 
-/** An image, and the request that removes it. */
+/** Uploads an image, and returns it with the request that removes it. */
 function removalIn(world: World) {
   const sealed = put(world, TREE);
   const floor = { timestamp: TIMESTAMP, image: sealed.index.image };
@@ -36,10 +39,10 @@ function removalIn(world: World) {
   return { sealed, floor, place, request: { kind: "remove", place, floor, stage: "r1" } as const };
 }
 
-describe.each(worlds)("in $world", ({ make }) => {
+describe.each(worlds)("$world", ({ make }) => {
   const world = freshWorld(make);
 
-  test("an image goes, its floor stays, and readers keep what they have until it is deleted", () => {
+  test("hides the tree until its deferred deletion, and keeps the tombstone", () => {
     const { floor, place, request } = removalIn(world);
     done(world, "done", request);
     expect([...world.tree(world.roots.images).keys()]).toContain("group/.tmp.app.r1/file");
@@ -49,7 +52,7 @@ describe.each(worlds)("in $world", ({ make }) => {
     expect(found).toMatchObject([{ path: PATH, committed: null, promised: null, floor }]);
   });
 
-  test("what was signed again, or is about to be replaced, stays", () => {
+  test("refuses to remove an image that was re-signed or has a pending replacement", () => {
     const {
       floor: { image },
       place,
@@ -70,7 +73,7 @@ describe.each(worlds)("in $world", ({ make }) => {
     expect(world.tree(world.roots.images)).toEqual(before);
   });
 
-  test("a state that 0.6.12 has brought back below the floor stays, and is not removed again by a start", () => {
+  test("startup keeps a removed version that 0.6.12 has restored despite the tombstone", () => {
     const { sealed, floor, request } = removalIn(world);
     done(world, "done", request);
     upload(world, { sealed, stage: "s2" });
@@ -78,9 +81,9 @@ describe.each(worlds)("in $world", ({ make }) => {
     expect(found).toMatchObject([{ path: PATH, committed: { image: floor.image }, floor }]);
   });
 
-  test("a start that cannot look at a floor does not promise again what was being removed, and the next one ends it", () => {
+  test("startup skips a half-removed image whose floor is unreadable, and the next start finishes the removal", () => {
     const { floor, request } = removalIn(world);
-    // The power goes before the state does.
+    // Interrupt the removal just before it deletes the state file.
     expect(codeOf(run(failing(world, isCall("unlink", "app.state")), request))).toBe("removal_begun");
     world.restart();
     const states = () => [...world.tree(world.roots.db)].filter(([path]) => path.startsWith("signatures"));
@@ -94,23 +97,23 @@ describe.each(worlds)("in $world", ({ make }) => {
     expect(files).toEqual(["signatures/key/group/app.floor"]);
   });
 
-  test("without its directory nothing is decided", () => {
+  test("fails without writing a tombstone when the base directory is missing", () => {
     const { request } = removalIn(world);
-    plant(world, world.roots.images, {}); // another disk is mounted, or none
+    plant(world, world.roots.images, {}); // as if the wrong disk, or none, were mounted
     const before = world.tree(world.roots.db);
     expect(codeOf(run(world, request))).toBe("missing");
     expect(world.tree(world.roots.db)).toEqual(before);
   });
 });
 
-describe.each(worlds)("in $world", ({ make }) => {
-  test.each(["ours", "0.6.12"])(
-    "a call that fails once, wherever that is, is made good by the next try: an image of %s",
+describe.each(worlds)("$world with failing calls", ({ make }) => {
+  test.each(["this release", "0.6.12"])(
+    "a retry completes the removal whichever call failed, for an image written by %s",
     async (whose) => {
       for (let nth = 0; ; nth++) {
         const world = await make();
         const { request } = removalIn(world);
-        // 0.6.12 writes no floor.
+        // 0.6.12 does not write a floor file.
         if (whose === "0.6.12")
           inFolder(world, world.roots.db, "signatures/key/group", (dir) =>
             unlink(dir, fileName("app.floor")),
@@ -125,7 +128,7 @@ describe.each(worlds)("in $world", ({ make }) => {
         const stands = [...world.tree(world.roots.images).keys()].includes("group/app");
         if (first !== "fine") {
           expect([nth, stands, first]).toEqual([nth, stands, stands ? "io" : "removal_begun"]);
-          // What still stands is judged again: until then no start ends what a keep list may forbid by now.
+          // If the tree is still visible, startup must not finish the removal, because a keep list may now forbid it.
           const { found, problems } = restarted(world);
           expect([nth, found[0]?.committed !== null, problems]).toEqual([nth, stands, []]);
           expect(`${nth}: ${codeOf(run(world, { ...request, stage: "r2" }))}`).toBe(`${nth}: fine`);

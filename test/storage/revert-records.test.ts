@@ -1,3 +1,7 @@
+/**
+ * Tests that the database is reverted after a failed write of an upload record or a state file, so that a rejected
+ * upload leaves no trace.
+ */
 import { expect, test } from "vitest";
 import type { ImageId } from "../../kernel/ids.ts";
 import type { DiskRequest } from "../../kernel/storage/request.ts";
@@ -7,7 +11,7 @@ const PENDING_IMAGE = "ab".repeat(32) as ImageId;
 const REFUSED_IMAGE = "cd".repeat(32) as ImageId;
 const PENDING = { state: stateOf(PENDING_IMAGE, 8), stage: "s2", mode: "replace" } as const;
 
-/** A committed image signed at time 7, optionally with a download signed at time 8. */
+/** Creates a committed image signed at time 7, optionally with a pending download signed at time 8. */
 function setUp(hasDownload: boolean) {
   const world = simWorld("weak");
   const { image } = put(world, { file: "1" }).index;
@@ -61,13 +65,13 @@ const CASES = Object.entries(WRITES).flatMap(([name, write]) =>
   [true, false].map((hasDownload) => ({ name, write, hasDownload })),
 );
 
-test.each(CASES)("reverts $name wherever it failed (download: $hasDownload)", ({ write, hasDownload }) => {
+test.each(CASES)("reverts $name whichever call failed (download: $hasDownload)", ({ write, hasDownload }) => {
   const expected = recordsAfterPowerCut(setUp(hasDownload).world);
   let failures = 0;
   for (let firstFailing = 0; ; firstFailing++) {
     const fixture = setUp(hasDownload);
     let calls = 0;
-    // The disk keeps failing, so the program cannot clean up after itself.
+    // The disk keeps failing, so the routine cannot clean up after itself.
     const broken = failing(fixture.world, ({ call }) => call !== "close" && calls++ >= firstFailing);
     if (run(broken, write(fixture)).ok) break;
     failures += 1;
@@ -77,7 +81,7 @@ test.each(CASES)("reverts $name wherever it failed (download: $hasDownload)", ({
   expect(failures).toBeGreaterThan(5);
 });
 
-test("leaves records alone that no refused upload wrote", () => {
+test("does not touch records that the rejected upload did not write", () => {
   const { world, image, place, revert } = setUp(false);
   done(world, "done", { kind: "put_state", place, state: stateOf(image, 9), supersedes: null });
   done(world, "done", { kind: "put_promise", place, ...PENDING, state: stateOf(PENDING_IMAGE, 10) });
@@ -87,7 +91,7 @@ test("leaves records alone that no refused upload wrote", () => {
   ]);
 });
 
-test("does not recreate an upload record that a commit has renamed to the state", () => {
+test("does not recreate an upload record that a commit has renamed to the state file", () => {
   const { world, revert } = setUp(false);
   const { image } = put(world, { file: "2" }, { timestamp: 8, stage: "s2" }).index;
   done(world, "done", { ...revert, pending: { ...PENDING, state: stateOf(image, 8) } });

@@ -1,3 +1,4 @@
+/** Tests how the interpreter runs nested storage routines that are started with `apart`. */
 import { expect, test } from "vitest";
 import { type FsCall, FsFailure, type FsValue, type StorageProgram } from "../../kernel/storage/call.ts";
 import { apart, checkpoint, orElse } from "../../kernel/storage/calls.ts";
@@ -6,7 +7,7 @@ import { driven, resume, runProgram } from "../../kernel/storage/run.ts";
 const sync: FsCall = { call: "sync", handle: 3 as never };
 const digest: FsCall = { call: "digest", algorithm: "blake2b/256", bytes: new Uint8Array(1) };
 
-/** Each call by its name; a sync fails. */
+/** Returns a fake file system that records the name of each call and fails every sync. */
 function told(): { readonly calls: string[]; perform(call: FsCall): FsValue } {
   const calls: string[] = [];
   return {
@@ -38,7 +39,7 @@ function* failing(notes: string[]): StorageProgram<void> {
   }
 }
 
-test("a program that runs apart gets the answers of its calls, and its result goes to the one above", () => {
+test("a nested routine receives the results of its calls and returns its value to the caller", () => {
   const fs = told();
   const both = function* (): StorageProgram<number> {
     const inner = yield* apart(digests(2));
@@ -48,7 +49,7 @@ test("a program that runs apart gets the answers of its calls, and its result go
   expect(fs.calls).toEqual(["digest", "digest", "digest"]);
 });
 
-test("a failure ends the program that runs apart, in order, and reaches the one above", () => {
+test("a failure runs the nested routine's cleanup and then propagates to the caller", () => {
   const notes: string[] = [];
   const fs = told();
   const above = function* (): StorageProgram<string> {
@@ -62,7 +63,7 @@ test("a failure ends the program that runs apart, in order, and reaches the one 
   expect(() => runProgram(fs, apart(failing(notes)))).toThrow(FsFailure);
 });
 
-test("others may run at a checkpoint of a program that runs apart", () => {
+test("the interpreter pauses at the checkpoints of a nested routine", () => {
   const fs = told();
   const steps = driven(apart(digests(2)));
   expect([1, 2, 3].map(() => resume(fs, steps).kind)).toEqual(["paused", "paused", "ended"]);

@@ -1,3 +1,7 @@
+/**
+ * Tests the disk requests that scrub an image: a check of its metadata against the index, and a check of its block
+ * hashes.
+ */
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import type { ImageId } from "../../kernel/ids.ts";
 import type { PackedIndex } from "../../kernel/index/packed.ts";
@@ -48,11 +52,11 @@ describe.each(worlds)("$world", ({ make }) => {
   const blocks = (from: number, end: number) =>
     done(world, "scrubbed", { kind: "scrub_blocks", place: placeAt(world), ...piecesOf(index, from, end) })
       .wrong;
-  /** Names first, then all blocks at once. */
+  /** Checks the metadata and then all blocks. Returns the first difference, or null. */
   const scrub = (): string | null => shape().wrong ?? blocks(0, index.blockCount);
   const becomes = (garden: Garden): void => plant(world, world.roots.images, garden, ["group", "app"]);
 
-  test("what is as it was is whole, in one piece and block after block", () => {
+  test("finds no damage in an intact image, whether checked at once or block by block", () => {
     const before = JSON.stringify([...world.tree(world.roots.images)]);
     expect(scrub()).toBe(null);
     expect(shape().index).toEqual(index);
@@ -61,7 +65,7 @@ describe.each(worlds)("$world", ({ make }) => {
     expect(JSON.stringify([...world.tree(world.roots.images)])).toBe(before);
   });
 
-  test("a piece is of one file, and begins and ends with whole blocks", () => {
+  test("splits a block range into per-file ranges that are aligned to blocks", () => {
     const printed = (from: number, end: number) =>
       piecesOf(index, from, end).pieces.map(({ file, offset, length }) => `${file} ${offset}+${length}`);
     expect(printed(0, 5)).toEqual([`/large 0+${3 * BLOCK}`, "/run 0+10", "/sub/small 0+5"]);
@@ -73,32 +77,32 @@ describe.each(worlds)("$world", ({ make }) => {
     expect(pieces).toEqual([{ file: "/long", offset: 2 * BLOCK, length: BLOCK + 3 }]);
   });
 
-  test("the same tree that another program has made is whole as well", () => {
+  test("accepts an identical tree that another process has created", () => {
     becomes(GARDEN);
     expect(scrub()).toBe(null);
   });
 
   const { link: _, ...unlinked } = GARDEN;
   test.each<readonly [what: string, garden: Garden, says: string]>([
-    ["one byte", { ...GARDEN, "sub/small": "smalL" }, "/sub/small has different content"],
+    ["a changed byte", { ...GARDEN, "sub/small": "smalL" }, "/sub/small has different content"],
     [
-      "a byte of the last block",
+      "a changed byte in the last block",
       { ...GARDEN, large: `${LARGE.slice(0, -1)}x` },
       "/large has different content",
     ],
     ["a shorter file", { ...GARDEN, large: LARGE.slice(0, -1) }, "large differs"],
-    ["a file where nothing was", { ...GARDEN, empty: "x" }, "empty differs"],
-    ["another mode", { ...GARDEN, run: "#!/bin/sh\n" }, "run differs"],
-    ["another link", { ...GARDEN, link: { to: "run" } }, "link differs"],
-    ["a link to nothing but itself", { ...GARDEN, run: { to: "run" } }, "run differs"],
-    ["a name less", unlinked, "is missing an entry"],
-    ["a name more", { ...GARDEN, "sub/more": "" }, "more is not in the index"],
-  ])("%s is seen", (_what, garden, says) => {
+    ["content in a file that should be empty", { ...GARDEN, empty: "x" }, "empty differs"],
+    ["a changed mode", { ...GARDEN, run: "#!/bin/sh\n" }, "run differs"],
+    ["a changed symlink target", { ...GARDEN, link: { to: "run" } }, "link differs"],
+    ["a file replaced by a symlink to itself", { ...GARDEN, run: { to: "run" } }, "run differs"],
+    ["a missing entry", unlinked, "is missing an entry"],
+    ["an extra entry", { ...GARDEN, "sub/more": "" }, "more is not in the index"],
+  ])("detects %s", (_what, garden, says) => {
     becomes(garden);
     expect(scrub()).toContain(says);
   });
 
-  test("bytes are seen in the piece that they are in, and in no other", () => {
+  test("reports a changed byte only for the block range that contains it", () => {
     becomes({ ...GARDEN, large: LARGE.replace("2", "x") });
     expect(Array.from({ length: 5 }, (_, at) => blocks(at, at + 1))).toEqual([
       null,
@@ -111,7 +115,7 @@ describe.each(worlds)("$world", ({ make }) => {
     expect(blocks(0, 2)).toBe("/large has different content");
   });
 
-  test("a file that is gone or became a link while it was read is seen as well", () => {
+  test("detects a file that is deleted or replaced by a symlink during the block check", () => {
     const { run: _run, ...without } = GARDEN;
     becomes(without);
     expect(blocks(3, 4)).toContain("open_file");
@@ -119,15 +123,18 @@ describe.each(worlds)("$world", ({ make }) => {
     expect(blocks(3, 4)).toContain("open_file");
   });
 
-  test.each(["io", "not_permitted"] as const)("of bytes that cannot be read: %s", (code) => {
-    const unread = failing(world, ({ call }) => call === "digest_blocks", code);
-    const request = { kind: "scrub_blocks", place: placeAt(world), ...piecesOf(index, 0, 5) } as const;
-    const lost = { ok: true, value: { kind: "scrubbed", wrong: "digest_blocks: of a test" } };
-    // What the disk has lost is wrong; what it only keeps from us says nothing.
-    expect(run(unread, request)).toMatchObject(code === "io" ? lost : { ok: false, code });
-  });
+  test.each(["io", "not_permitted"] as const)(
+    "treats only I/O errors as damage when a read fails with %s",
+    (code) => {
+      const unread = failing(world, ({ call }) => call === "digest_blocks", code);
+      const request = { kind: "scrub_blocks", place: placeAt(world), ...piecesOf(index, 0, 5) } as const;
+      const lost = { ok: true, value: { kind: "scrubbed", wrong: "digest_blocks: of a test" } };
+      // An I/O error means that the data is lost. A permission error does not show whether it is intact.
+      expect(run(unread, request)).toMatchObject(code === "io" ? lost : { ok: false, code });
+    },
+  );
 
-  test("an image of which nothing is there is seen, and a root of which nothing is there says nothing of it", () => {
+  test("reports a missing image as damage, but a missing base directory as an error", () => {
     plant(world, world.roots.images, {}, ["group"]);
     expect(scrub()).toContain("open_directory");
     plant(world, world.roots.images, {});
@@ -135,13 +142,13 @@ describe.each(worlds)("$world", ({ make }) => {
     expect(run(world, request)).toMatchObject({ ok: false, code: "missing" });
   });
 
-  test("without an index nothing is said of the image", () => {
+  test("fails with index_missing instead of reporting damage when the index is absent", () => {
     done(world, "done", { kind: "drop_index", image });
     const result = run(world, { kind: "scrub_shape", place: placeAt(world), image });
     expect(result).toMatchObject({ ok: false, code: "index_missing" });
   });
 
-  test("an index that is not what its name says is set aside, once, and a new one takes its place", () => {
+  test("backs up a corrupted index file once, and accepts a replacement", () => {
     const [folder, name] = [["indexes", image.slice(0, 2)], `${image}.ds1`] as const;
     const rotten = Buffer.from(sealed.text).toString("latin1").replace("large ", "lerge ");
     plant(world, world.roots.db, { [name]: rotten }, folder);
@@ -157,7 +164,7 @@ describe.each(worlds)("$world", ({ make }) => {
     expect(scrub()).toBe(null);
   });
 
-  test("what is wrong in a file that two images share is linked by neither when one of them is mended", () => {
+  test("repairing either of two images does not relink the corrupted file that they share", () => {
     const other = { path: `${PATH}2` as typeof PATH, root: world.roots.images };
     upload(world, { place: other, sealed, stage: "s2", sources: [{ path: PATH, image }] });
     const shared = () => {
@@ -165,7 +172,7 @@ describe.each(worlds)("$world", ({ make }) => {
       return ["large", "run"].map((name) => seen.get(`group/app/${name}`) === seen.get(`group/app2/${name}`));
     };
     expect(shared()).toEqual([true, true]);
-    // One byte changes in place, as a disk or another program does it: in every name that the file has.
+    // Change one byte in place, as bit rot or another process would. This affects every hard link to the file.
     inFolder(world, world.roots.images, "group/app", (dir) =>
       calls.using(calls.openForWrite(dir, fileName("large")), (file) =>
         calls.write(file, BLOCK, Uint8Array.of(0x78)),

@@ -1,4 +1,7 @@
-/** A source that changes during its scan: the sealed image is always a state that the source had. */
+/**
+ * Tests scans of a source that changes concurrently. The resulting image must always be a state that the source really
+ * had, never a mixture of two states.
+ */
 import { linkSync, mkdirSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { afterEach, describe, expect, test, vi } from "vitest";
 import { createUploader, step, UPLOADER_DEFAULTS } from "../../kernel/client/uploader.ts";
@@ -40,7 +43,7 @@ const TREE: Garden = {
   "web/link": { to: "blue" },
   "web/sub/inner": "web",
 };
-/** Large enough for the digest cache, and for a scan that does not verify cached entries again. */
+/** A tree large enough to use the digest cache, so that the scan does not verify cached entries a second time. */
 const LARGE_TREE: Garden = {
   ...TREE,
   ...Object.fromEntries(Array.from({ length: 260 }, (_, at) => [`media/${at}`, ""])),
@@ -48,7 +51,7 @@ const LARGE_TREE: Garden = {
 
 type Scanned = { readonly image: string | undefined; readonly reports: readonly Report[] };
 
-/** Runs an uploader until it has sealed its source, or has given up. */
+/** Runs an uploader until it has built the index of its source, or has failed. */
 function scan(world: World, isCached = false, onTick: () => void = () => {}): Scanned {
   const { source, db } = world.roots;
   const uploads = [{ source, path: "/site/x" as VPath, mode: "replace", oldImage: null } as const];
@@ -100,12 +103,15 @@ const CHANGES: Readonly<Record<string, Change>> = {
   },
 };
 
-/** Changes the first and the last directory at once, as a switch of branches does. */
+/** Changes the first and the last directory together, as switching Git branches would. */
 function changeBoth(world: World, change: Change): void {
   for (const path of ["api", "web"]) inFolder(world, world.roots.source, path, change);
 }
 
-/** Scans a fresh world once for each disk call of the scan, with the change just before that call. */
+/**
+ * Repeats the scan once for each of its disk calls, applying the change just before that call. Checks that the image is
+ * the old or the new state.
+ */
 function expectNoMixture(prepare: () => World, change: Change, isCached = false): void {
   for (let nth = 1, isReached = true; isReached; nth++) {
     const world = prepare();
@@ -126,7 +132,7 @@ function planted(garden: Garden): World {
   return world;
 }
 
-/** The same disk with timestamps that never advance, as within one tick of a coarse clock. */
+/** Returns a view of the disk in which timestamps never advance, as within one tick of a coarse clock. */
 function withinOneTick(world: World): World {
   const perform: FileSystem["perform"] = (call) => {
     if (call.call === "digest_names")
@@ -141,13 +147,14 @@ function withinOneTick(world: World): World {
 }
 
 describe.each(Object.entries(CHANGES))("files that are %s at any moment of the scan", (_, change) => {
-  test("never yield a mixture", () => expectNoMixture(() => planted(TREE), change));
+  test("never produce an image that mixes the old and new state", () =>
+    expectNoMixture(() => planted(TREE), change));
 
-  test("never yield a mixture if the timestamps do not change", () =>
+  test("never produce a mixed image, even if their timestamps do not change", () =>
     expectNoMixture(() => withinOneTick(planted(TREE)), change));
 });
 
-test("cached files that change during the scan never yield a mixture", () => {
+test("cached files that change during the scan never produce a mixed image", () => {
   const original = simWorld("weak");
   plant(original, original.roots.source, LARGE_TREE);
   scan(original, true);
@@ -159,7 +166,7 @@ test("cached files that change during the scan never yield a mixture", () => {
   for (const change of [write("pink"), CHANGES["created"] as Change]) expectNoMixture(prepare, change, true);
 });
 
-/** The calls that read content, and the number of entries whose stamps were compared. */
+/** Returns a world that records which files are read, and how many stat fingerprints are compared. */
 function counting(world: World, before: (call: FsCall) => void = () => {}) {
   const counts = { read: [] as string[], compared: 0 };
   const counted = watched(world, (call) => {
@@ -183,7 +190,7 @@ test("a cached update of one file stats the other files only once", () => {
   expect(counts).toEqual({ read: ["file"], compared: seal(world).index.entryCount + 2 });
 });
 
-test("a rescan is reported, and reads only the files that changed", () => {
+test("reports a rescan, and rereads only the files that changed", () => {
   const world = planted(TREE);
   let isChanged = false;
   const { counted, counts } = counting(world, (call) => {
@@ -211,7 +218,7 @@ test("refuses a source that changes during every scan, even if each read finds t
   ]);
 });
 
-test("after one change, refuses a source that keeps changing between the disk requests", () => {
+test("refuses a source that keeps changing between disk requests after a first change was seen", () => {
   const world = planted(TREE);
   let writes = 0;
   const append = () => changeBoth(world, write("x".repeat(10 + writes++)));
@@ -221,7 +228,7 @@ test("after one change, refuses a source that keeps changing between the disk re
   expect(reports.at(-1)).toMatchObject({ code: "source_changed", detail: "/api/file" });
 });
 
-test("does not delay a source in which no change was seen", () => {
+test("does not delay the scan of a source that has not changed", () => {
   let ticks = 0;
   scan(planted(TREE), false, () => void (ticks += 1));
   expect(ticks).toBe(1);
@@ -234,7 +241,7 @@ test("does not reuse digests that were read while two directories were exchanged
       calls.rename(top, fileName("a"), top, fileName("b"), "exchange"),
     );
   let roots = 0;
-  // Each request opens the root: the second one digests.
+  // Each request opens the root once, and the second request is the one that hashes files.
   const changing = watched(
     world,
     ({ call }) => void (call === "root" && [2, 3].includes(++roots) && exchange()),
@@ -245,11 +252,11 @@ test("does not reuse digests that were read while two directories were exchanged
 describe("on a real disk", () => {
   const world = freshWorld(realWorld);
   afterEach(() => vi.useRealTimers());
-  /** So far ahead that no timestamp is racy. */
+  /** Advances the clock so far that no file timestamp is recent enough to be unreliable. */
   const settle = () => vi.useFakeTimers({ toFake: ["Date"], now: Date.now() + 60_000 });
   const nextTick = () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 12);
 
-  test("accepts a file to which hard links are made all the time, after reading it twice", () => {
+  test("accepts a file that keeps gaining hard links, after reading it twice", () => {
     plant(world, world.roots.source, { large: "x".repeat(2 ** 21) });
     settle();
     let links = 0;

@@ -1,4 +1,7 @@
-/** A version that is made of a replaced tree: what moves, what is made anew, and what goes the way of any other upload. */
+/**
+ * Tests building a new version from a spare tree: which entries are moved, which are recreated, and which fall back to
+ * linking or downloading.
+ */
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import type { FsCall, Handle, StorageProgram } from "../../kernel/storage/call.ts";
 import * as calls from "../../kernel/storage/calls.ts";
@@ -44,7 +47,7 @@ const without = (garden: Garden, name: string): Garden =>
 describe.each(worlds.slice(0, 2))("$world", ({ make }) => {
   const world = freshWorld(make);
   let versions: { readonly sealed: Sealed; readonly descent: Descent }[];
-  /** Calls of the last upload, and those that are to fail. */
+  /** File-system calls of the last upload. `isFailing` selects calls that fail. */
   let seen: FsCall[];
   let isFailing: (call: FsCall) => boolean;
   beforeEach(() => {
@@ -58,7 +61,9 @@ describe.each(worlds.slice(0, 2))("$world", ({ make }) => {
     return last === undefined ? null : { image: last.sealed.index.image, ages: last.descent.ages };
   }
 
-  /** The tree of a version, counted from 0, has the name of the stage of the next one. */
+  /**
+   * Returns the spare tree of a version, counted from 0. A replaced tree is named after the stage of the next version.
+   */
   function spareOf(version: number): Spare {
     const stamps = versions[version]?.descent.stamps ?? new Float64Array(0);
     return { stage: `s${version + 1}`, behind: versions.length - 1 - version, stamps };
@@ -108,7 +113,7 @@ describe.each(worlds.slice(0, 2))("$world", ({ make }) => {
       calls.using(open(dir, fileName(name)), (file) => calls.write(file, 0, Uint8Array.of(33))),
     );
 
-  test("an unchanged folder moves whole, a changed one is made anew, and no unchanged file is opened", () => {
+  test("moves an unchanged directory whole, recreates a changed one, and opens no unchanged file", () => {
     put(withOne("A"));
     const first = ["app", "app/one", "app/one/inner", "app/two"].map(inodeOf);
     put(withOne("B"));
@@ -123,7 +128,7 @@ describe.each(worlds.slice(0, 2))("$world", ({ make }) => {
     expect(tree(".tmp.app.s2")).toEqual(grown(withOne("B")));
   });
 
-  test("a folder that has moved once moves again", () => {
+  test("reuses the same unchanged directory across several versions", () => {
     put(withOne("A"));
     const two = inodeOf("app/two");
     put(withOne("B"));
@@ -131,7 +136,7 @@ describe.each(worlds.slice(0, 2))("$world", ({ make }) => {
     expect(inodeOf("app/two")).toBe(two);
   });
 
-  test("a trimmed tree has only files of the present version", () => {
+  test("trimming leaves only the files that the current version also has", () => {
     put({ ...BASE, "gone/secret": "secret", "two/secret": "secret", either: "file", "other/file": "file" });
     put({ ...withOne("B"), "either/file": "file", other: "file" });
     trimmed(0);
@@ -140,21 +145,24 @@ describe.each(worlds.slice(0, 2))("$world", ({ make }) => {
 
   test.each([
     ["a removed file", without(BASE, "two/same")],
-    ["a removed folder", without(BASE, "two/nothing")],
-    ["a file in the place of another one", { ...without(BASE, "two/same"), "two/other": "same in two" }],
-    ["a new mode", { ...BASE, "two/deep/same": { run: "same in deep" } }],
-    ["a file in the place of a folder", { ...BASE, "two/nothing": "" }],
-  ])("%s makes its folders anew, in the new version or in the one between", (_, garden) => {
-    put(BASE);
-    put(withOne("B"));
-    const inodes = [inodeOf(".tmp.app.s1/two"), inodeOf("app/two")];
-    put(garden, spareOf(0));
-    expect(inodes).not.toContain(inodeOf("app/two"));
-    put({ ...garden, top: "other" }, trimmed(1));
-    expect(inodes).not.toContain(inodeOf("app/two"));
-  });
+    ["a removed directory", without(BASE, "two/nothing")],
+    ["a renamed file", { ...without(BASE, "two/same"), "two/other": "same in two" }],
+    ["a file with a new mode", { ...BASE, "two/deep/same": { run: "same in deep" } }],
+    ["a file in place of a directory", { ...BASE, "two/nothing": "" }],
+  ])(
+    "recreates the directories affected by %s, whether in the new or an intermediate version",
+    (_, garden) => {
+      put(BASE);
+      put(withOne("B"));
+      const inodes = [inodeOf(".tmp.app.s1/two"), inodeOf("app/two")];
+      put(garden, spareOf(0));
+      expect(inodes).not.toContain(inodeOf("app/two"));
+      put({ ...garden, top: "other" }, trimmed(1));
+      expect(inodes).not.toContain(inodeOf("app/two"));
+    },
+  );
 
-  test("a file that goes from A to B and back is later each time, also out of an older tree", () => {
+  test("a file that changes from A to B and back gets a later mtime each time, even with an older spare tree", () => {
     const times = [withOne("A"), withOne("B"), withOne("A")].map((garden) => {
       put(garden);
       return look("app/one", "changed").modified;
@@ -164,7 +172,7 @@ describe.each(worlds.slice(0, 2))("$world", ({ make }) => {
     expect(look("app/one", "changed").modified).toBe(times[2]);
   });
 
-  test("a damaged file that a version has fetched again does not come back", () => {
+  test("does not bring back a corrupted file that a later version downloaded again", () => {
     put(withOne("A"));
     write(calls.openForWrite, "app/two/deep", "same");
     put(withOne("B"));
@@ -172,12 +180,12 @@ describe.each(worlds.slice(0, 2))("$world", ({ make }) => {
   });
 
   test.each(["two", "two/deep", "one"])(
-    "a name that a program adds in %s of the old tree stays behind",
+    "does not carry over an entry that another process added to %s in the spare tree",
     (folder) => {
       put(withOne("A"));
       put(withOne("B"));
       const spare = trimmed(0);
-      // Linux dates a change by a clock that moves every few milliseconds.
+      // Linux timestamps advance only every few milliseconds, so write until the directory's mtime changes.
       const before = at(`.tmp.app.s1/${folder}`, calls.stat).modifiedMs;
       for (let nth = 0; at(`.tmp.app.s1/${folder}`, calls.stat).modifiedMs === before; nth++)
         write(calls.createFile, `.tmp.app.s1/${folder}`, `cache${nth}`);
@@ -185,7 +193,7 @@ describe.each(worlds.slice(0, 2))("$world", ({ make }) => {
     },
   );
 
-  test("a file that a program has replaced in the old tree is not moved", () => {
+  test("does not move a file that another process replaced in the spare tree", () => {
     put(withOne("A"));
     put(withOne("B"));
     at(".tmp.app.s1/one", (dir) => calls.unlink(dir, fileName("same")));
@@ -193,7 +201,7 @@ describe.each(worlds.slice(0, 2))("$world", ({ make }) => {
     put(withOne("C"), trimmed(0));
   });
 
-  test("what cannot be moved is linked, as below a mount; so is all of a spare that has gone", () => {
+  test("falls back to hard links when an entry cannot be moved or the spare tree is gone", () => {
     put(withOne("A"));
     put(withOne("B"));
     isFailing = (call) => call.call === "rename" && ["two", "same"].includes(call.from);
@@ -203,7 +211,7 @@ describe.each(worlds.slice(0, 2))("$world", ({ make }) => {
     put(withOne("D"), spareOf(1));
   });
 
-  test("names that may be one are tried only in a folder that has changed", () => {
+  test("probes names that may collide only in directories that have changed", () => {
     const alike = { "two/Name": "1", "two/name": "2" };
     put({ ...withOne("A"), ...alike });
     put({ ...withOne("B"), ...alike });
@@ -213,10 +221,10 @@ describe.each(worlds.slice(0, 2))("$world", ({ make }) => {
   });
 });
 
-describe.each(worlds.slice(0, 2))("a start on $world", ({ make }) => {
+describe.each(worlds.slice(0, 2))("startup on $world", ({ make }) => {
   const world = freshWorld(make);
 
-  test("reports a large replaced tree and leaves it for later, and deletes a smaller one", () => {
+  test("defers the deletion of a large replaced tree, and deletes a small one immediately", () => {
     const place = placeAt(world);
     for (const [nth, garden] of [BASE, { small: "small" }, BASE].entries())
       upload(world, {

@@ -1,4 +1,6 @@
-/** Each problem of a start comes with a check that fails while its cause lasts, and succeeds afterwards. */
+/**
+ * Tests that each startup problem comes with a check that fails while the cause persists and succeeds once it is gone.
+ */
 import { describe, expect, test } from "vitest";
 import type { VPath } from "../../kernel/ids.ts";
 import type { FsCall } from "../../kernel/storage/call.ts";
@@ -23,7 +25,7 @@ import {
   worlds,
 } from "./world.ts";
 
-/** Restarts, and returns the problems with their checks. */
+/** Restarts the server, and returns the startup problems with their checks. */
 function start(world: World, numLevels = 2): readonly CheckedProblem[] {
   world.restart();
   const database = done(world, "recovered", recoverRequest());
@@ -50,7 +52,7 @@ describe.each(worlds.slice(0, 2))("$world", ({ make }) => {
     ["db", "signatures/key/group"],
     ["db", "indexes/ab"],
   ] as const)(
-    "the sweep of %s/%s continues past a leftover that it cannot delete, and the check deletes that",
+    "the sweep of %s/%s continues past an undeletable leftover, which the check deletes later",
     (root, directory) => {
       put(world, { file: "1" });
       const names = directory.split("/").filter((name) => name !== "");
@@ -67,12 +69,12 @@ describe.each(worlds.slice(0, 2))("$world", ({ make }) => {
 
   test.each<[string, (call: FsCall) => boolean]>([
     ["the directory of images is not writable", (call) => call.call === "make_directory"],
-    ["a state is unreadable", isCall("open_file", "app.state")],
+    ["a state file is unreadable", isCall("open_file", "app.state")],
     ["a base directory is unreadable", isCall("open_directory", "group")],
-    ["the records of kept versions are unreadable", isCall("open_directory", "history")],
+    ["the records of retained versions are unreadable", isCall("open_directory", "history")],
     ["the time of the last run is unreadable", isCall("open_file", "time")],
     ["the indexes are unreadable", isCall("open_directory", "indexes")],
-    ["the mark of a clean end cannot be removed", isCall("unlink", "clean")],
+    ["the clean-shutdown marker cannot be removed", isCall("unlink", "clean")],
   ])("the check fails only while %s", (_, fails) => {
     put(world, { file: "1" });
     const denied = failing(world, fails, "not_permitted");
@@ -86,7 +88,7 @@ describe.each(worlds.slice(0, 2))("$world", ({ make }) => {
     ["signatures/key/group", "other.state"],
     ["", "time"],
     ["", "transfer"],
-  ])("the problem of a damaged %s/%s lasts until its backup is deleted", (directory, file) => {
+  ])("the problem for a corrupted %s/%s persists until its backup is deleted", (directory, file) => {
     put(world, { file: "1" });
     inFolder(world, world.roots.db, directory, (dir) =>
       calls.using(calls.createFile(dir, fileName(file)), (handle) =>
@@ -100,7 +102,7 @@ describe.each(worlds.slice(0, 2))("$world", ({ make }) => {
   });
 
   test.each([1, 3])(
-    "with num-levels %i, the problem of other levels lasts until all their states are gone",
+    "with num-levels %i, the depth mismatch persists until all of the affected state files are gone",
     (numLevels) => {
       for (const group of ["one", "two"])
         put(world, { file: "1" }, { place: placeAt(world, `/key/${group}/app` as VPath) });
@@ -113,7 +115,7 @@ describe.each(worlds.slice(0, 2))("$world", ({ make }) => {
     },
   );
 
-  test("a large tree whose deletion has begun is left to the cleanup of its own image", () => {
+  test("startup defers a large, partly deleted tree to the garbage collection of its image", () => {
     put(world, { file: "1" });
     plant(world, world.roots.images, { a: "x", b: "x" }, ["group", ".tmp.old.app.s9"]);
     const { left } = done(world, "adopted", { ...adoptRequest(world), leftEntriesMin: 2 } as DiskRequest);

@@ -1,4 +1,7 @@
-/** A start on a half replace that cannot look at the state: what was displaced is no stranger's, and waits for the next look. */
+/**
+ * Tests startup after an interrupted replace when the state file is temporarily unreadable. The displaced tree must not
+ * be mistaken for a foreign tree; it is left for the next recovery attempt.
+ */
 import { expect, test } from "vitest";
 import {
   adoptRequest,
@@ -14,7 +17,10 @@ import {
   watched,
 } from "./world.ts";
 
-/** A new image is at its name, the old tree under the name of the stage, and the state is that of before. */
+/**
+ * Interrupts a replace after the atomic switch: the new tree is live, the old tree has the stage's name, and the state
+ * file is still the old one.
+ */
 function halfReplaced() {
   const world = simWorld("weak");
   const old = put(world, { file: "old ".repeat(50) });
@@ -28,7 +34,7 @@ function halfReplaced() {
   return { world, old: old.index.image, young: sealed.index.image };
 }
 
-test("it is looked at again, and then the old tree goes and the new one is committed", () => {
+test("changes nothing while the state file is unreadable, and finishes the commit on the next attempt", () => {
   const { world, old, young } = halfReplaced();
   const names = () => [...world.tree(world.roots.images).keys()].filter((name) => !name.includes("/file"));
   const before = names();

@@ -1,4 +1,4 @@
-/** A stage that a process has left behind, and one that is given up. */
+/** Tests resuming a stage that an earlier process left behind, and aborting a stage. */
 import { describe, expect, test } from "vitest";
 import { type FsCall, FsFailure, type FsValue } from "../../kernel/storage/call.ts";
 import {
@@ -27,7 +27,7 @@ import {
 
 const BLOCK = 32_768;
 
-/** The same world; `after` is told of each call once it has been done. */
+/** Returns a view of the world that calls `after` once each file-system call has completed. */
 function followed(world: World, after: (call: FsCall) => void): World {
   const perform = (call: FsCall): FsValue => {
     const value = world.fs.perform(call);
@@ -37,7 +37,7 @@ function followed(world: World, after: (call: FsCall) => void): World {
   return { ...world, fs: { perform } };
 }
 
-/** A replace whose power goes right after its image has come to its path. */
+/** Runs a replace that crashes immediately after the atomic switch, and then restarts. */
 function commitCutAfterExchange(world: World, garden: Garden) {
   const sealed = sealedOf(world, garden);
   const request = upToCommit(world, { sealed, stage: "s2", mode: "replace" });
@@ -52,7 +52,7 @@ function commitCutAfterExchange(world: World, garden: Garden) {
 describe.each(worlds)("$world", ({ make }) => {
   const world = freshWorld(make);
 
-  test("a stage that is taken up again has the blocks that are right, and no others", () => {
+  test("a resumed stage counts only the blocks whose hashes match", () => {
     const sealed = sealedOf(world, { file: ["a", "b", "c"].map((each) => each.repeat(BLOCK)).join("") });
     const asked = { place: placeAt(world), sealed, stage: "s1" };
     const { image } = sealed.index;
@@ -65,7 +65,7 @@ describe.each(worlds)("$world", ({ make }) => {
     expect([...done(world, "stage", prepare).stored]).toEqual([0b100]);
   });
 
-  test("a file of a stage that another program has made longer is cut to its size", () => {
+  test("truncates a staged file that another process has extended", () => {
     const sealed = sealedOf(world, { file: "a".repeat(BLOCK) });
     const asked = { place: placeAt(world), sealed, stage: "s1" };
     const { image } = sealed.index;
@@ -80,7 +80,7 @@ describe.each(worlds)("$world", ({ make }) => {
     expect(file).toEqual(grown({ file: "a".repeat(BLOCK) }).get("file"));
   });
 
-  test("a stage that has what its image has replaced is not filled, and the commit is ended", () => {
+  test("does not write to a stage that holds the replaced tree, and finishes the commit instead", () => {
     const place = placeAt(world);
     put(world, { file: "a longer file of the image before" }, { place });
     const garden = { file: "content" };
@@ -104,7 +104,7 @@ describe.each(worlds)("$world", ({ make }) => {
     );
   });
 
-  test("the replaced image does not count as there while a failing disk keeps the start from ending the commit", () => {
+  test("reports the image as missing while disk errors prevent startup from finishing its commit", () => {
     put(world, { file: "a longer file of the image before" });
     const { sealed } = commitCutAfterExchange(world, { file: "content" });
     const broken = followed(world, ({ call }) => {
@@ -116,7 +116,7 @@ describe.each(worlds)("$world", ({ make }) => {
     expect(ended).toMatchObject({ missing: false, promised: null, committed: { image: sealed.index.image } });
   });
 
-  test("what is committed stays as it is when what was to replace it is given up", () => {
+  test("aborting a replacement leaves the committed image unchanged", () => {
     const sealed = put(world, { file: "content" });
     const place = placeAt(world);
     const before = [world.tree(world.roots.db), world.tree(world.roots.images)];

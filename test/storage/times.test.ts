@@ -1,4 +1,7 @@
-/** Modification times, by which readers notice new content: later at its path, and never those of a file that others have. */
+/**
+ * Tests the modification times that a commit assigns. Readers use them to detect new content, so they must increase at
+ * each path, and a file that another image shares must never be modified.
+ */
 import { describe, expect, test } from "vitest";
 import { type UnixMs, type VPath, nameOf } from "../../kernel/ids.ts";
 import type { FileStat } from "../../kernel/storage/call.ts";
@@ -24,7 +27,7 @@ import {
 } from "./world.ts";
 
 const BESIDE = "/key/group/beside" as VPath;
-const SIGNED = 2_000_000_000_000; // later than all that these tests put on a disk
+const SIGNED = 2_000_000_000_000; // later than any real time on the test's disk
 const WALL = (SIGNED + 5_000) as UnixMs;
 const T = SIGNED / 1_000;
 
@@ -35,14 +38,14 @@ type Version = {
   readonly from?: readonly VPath[];
 };
 
-/** One server: what is at its paths, and the next version of it. */
+/** Returns a fake server that tracks the image at each path and uploads new versions. */
 function server(world: World) {
   const here = new Map<VPath, Sealed>();
   let count = 0;
   const stage = () => `s${(count += 1)}`;
   return {
     here,
-    /** `at`: milliseconds after `SIGNED`. */
+    /** Uploads a version. `at` is its signing time in milliseconds after `SIGNED`. */
     put: (garden: Garden, { at = 0, wall = WALL, path = PATH, from = [] }: Version = {}): void => {
       const sealed = sealedOf(world, garden);
       const sources = [path, ...from].flatMap((each) => {
@@ -69,18 +72,18 @@ function statOf(world: World, name: string, path: VPath): FileStat {
 describe.each(worlds)("$world", ({ make }) => {
   const world = freshWorld(make);
 
-  test("new files have the time of the signature, to the millisecond", () => {
+  test("gives new files the signing time, with millisecond precision", () => {
     const { put, timeMs } = server(world);
     put({ file: "content", empty: "", "bin/run": { run: "" } }, { at: 1_987 });
     const signed = SIGNED + 1_987;
     expect(["file", "empty", "bin/run", ""].map((name) => timeMs(name))).toEqual(Array(4).fill(signed));
     put({ file: "other" }, { at: 1_999 });
-    expect([timeMs("file"), timeMs("")]).toEqual([SIGNED + 2_000, SIGNED + 2_000]); // a later second
+    expect([timeMs("file"), timeMs("")]).toEqual([SIGNED + 2_000, SIGNED + 2_000]); // rounded up to the next second
     put({ file: "third" }, { at: 3_210 });
     expect([timeMs("file"), timeMs("")]).toEqual([SIGNED + 3_210, SIGNED + 3_210]);
   });
 
-  test("content that changes gets a later time, also within one second; what stays is the same file", () => {
+  test("gives changed files a later mtime even within one second, and keeps the inodes of unchanged files", () => {
     const { put, time, inode } = server(world);
     put({ file: "one", same: "same", empty: "", "in/same": "too", "in/file": "one" });
     const before = ["same", "empty", "in/same"].map((name) => inode(name));
@@ -92,7 +95,7 @@ describe.each(worlds)("$world", ({ make }) => {
     expect(time("file")).toBe(T + 9);
   });
 
-  test("content that comes back, by itself or from another image, brings no older time", () => {
+  test("never moves the mtime backwards when earlier content returns or comes from another image", () => {
     const { put, time } = server(world);
     put({ file: "a", empty: "" });
     put({ file: "a", other: "b" }, { path: BESIDE });
@@ -105,7 +108,7 @@ describe.each(worlds)("$world", ({ make }) => {
     expect([time("file", BESIDE), time("other", BESIDE)]).toEqual([T, T]);
   });
 
-  test("a file of another image is linked where its time is later, and where nothing was before", () => {
+  test("links a file from another image if its mtime is later or the path is new", () => {
     const { put, time, inode } = server(world);
     put({ file: "a" });
     put({ file: "b" }, { path: BESIDE, at: 7_000 });
@@ -116,7 +119,7 @@ describe.each(worlds)("$world", ({ make }) => {
     expect([inode("moved", third), time("moved", third)]).toEqual([inode("file"), T + 7]);
   });
 
-  test("a mode that changes alone makes a file of its own", () => {
+  test("creates a new inode when only the mode changes", () => {
     const { put, time, inode } = server(world);
     put({ file: "a" });
     put({ file: "a" }, { path: BESIDE, from: [PATH] });
@@ -125,12 +128,12 @@ describe.each(worlds)("$world", ({ make }) => {
     expect(inode("file")).not.toBe(inode("file", BESIDE));
   });
 
-  test("a removed image that comes back is later than it was", () => {
+  test("keeps mtimes increasing when an image is removed and uploaded again", () => {
     const { put, time, here } = server(world);
     put({ file: "a" });
     put({ file: "b" }, { at: 1 });
     const image = here.get(PATH)?.index.image;
-    if (image === undefined) throw new Error("nothing there");
+    if (image === undefined) throw new Error("no image was committed");
     const place = placeAt(world);
     done(world, "done", { kind: "remove", place, floor: { timestamp: SIGNED + 1, image }, stage: "gone" });
     here.delete(PATH);
@@ -138,7 +141,7 @@ describe.each(worlds)("$world", ({ make }) => {
     expect(time("file")).toBe(T + 2);
   });
 
-  test("a file that another program has changed is replaced by a later one", () => {
+  test("uses a later mtime than one that another process set on the previous file", () => {
     const { put, time } = server(world);
     put({ file: "a" });
     setTime(world, "file", T + 30);
@@ -148,14 +151,14 @@ describe.each(worlds)("$world", ({ make }) => {
     expect(time("more")).toBe(T + 32);
   });
 
-  test("a clock of a client that is ahead counts for a minute at most", () => {
+  test("caps the mtime at one minute ahead when the client's clock is fast", () => {
     const { put, time } = server(world);
     put({ file: "a" }, { at: 200_000 });
     expect(time("file")).toBe(WALL / 1_000 + 60);
   });
 });
 
-test("a commit waits for the clock when versions come faster than its seconds", () => {
+test("a commit fails with clock_behind when the next mtime would be more than a minute ahead", () => {
   const world = simWorld("weak");
   const { put, time, here } = server(world);
   put({ file: "a" }, { at: 200_000 });
@@ -173,7 +176,7 @@ test("a commit waits for the clock when versions come faster than its seconds", 
   expect(time("file")).toBe(WALL / 1_000 + 61);
 });
 
-test("after a clock was set back new content is later all the same, unless that was far", () => {
+test("keeps mtimes increasing after a small backward clock step, but not after a large one", () => {
   const { put, time } = server(simWorld("weak"));
   put({ file: "a" });
   put({ file: "b" }, { at: 1, wall: (SIGNED - 300_000) as UnixMs });
@@ -182,7 +185,7 @@ test("after a clock was set back new content is later all the same, unless that 
   expect(time("file")).toBe(T - 3_600 + 60);
 });
 
-test("data from before files had times stays as it is, and is linked", () => {
+test("links an unchanged file from an older release without changing its mtime", () => {
   const world = simWorld("weak");
   const { put, time, inode } = server(world);
   put({ file: "a", same: "same" });

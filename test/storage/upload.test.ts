@@ -1,3 +1,4 @@
+/** Runs whole uploads through the storage routines, from the scan of the source to the commit. */
 import { afterEach, describe, expect, test } from "vitest";
 import { digestBytes } from "../digest.ts";
 import { parseIndex } from "../../kernel/index/parse.ts";
@@ -23,7 +24,7 @@ import {
 const BLOCK = 32_768;
 const UTF8 = Buffer.from("größe/ключ.txt").toString("latin1");
 
-/** Names and contents that have gone wrong somewhere before. */
+/** Names and contents that are known to cause bugs. */
 export const ODD: Garden = {
   "plain.txt": "hello",
   "with space": "s",
@@ -43,7 +44,7 @@ export const ODD: Garden = {
   "links/up": { to: "../plain.txt" },
   "links/away": { to: "/etc/passwd" },
   "links/odd": { to: "\xff\n\\" },
-  // Files stand before directories: `a.b` is between `a` and `a/c` in plain byte order.
+  // Files sort before directories in an index, whereas plain byte order puts `a.b` between `a` and `a/c`.
   "a/c": "1",
   "a.b": "2",
   "a-b/c": "3",
@@ -55,7 +56,7 @@ describe.each(worlds)("$world", ({ make }) => {
   const world = freshWorld(make);
   afterEach(() => expect(world.openHandles()).toBe(0));
 
-  test("an image of odd names, modes, links and sizes arrives as it was, and nothing else is left", () => {
+  test("reproduces unusual names, modes, symlinks and sizes exactly, and leaves no temporary files", () => {
     const sealed = put(world, ODD);
     const tree = world.tree(world.roots.images);
     expect(below(tree, "group/app")).toEqual(grown(ODD));
@@ -72,7 +73,7 @@ describe.each(worlds)("$world", ({ make }) => {
     ]);
   });
 
-  test("the index of a walked tree is one that the strict parser takes, with the same id and text", () => {
+  test("the index of a scanned tree passes the strict parser, and is stored and loaded unchanged", () => {
     const { index, text } = sealedOf(world, ODD);
     const parsed = parseIndex(text, { image: index.image }, digestBytes);
     expect(parsed).toEqual({ ok: true, value: index });
@@ -84,7 +85,7 @@ describe.each(worlds)("$world", ({ make }) => {
     expect(Buffer.from(read.bytes).equals(text)).toBe(true);
   });
 
-  test("a second image takes whole files by link and changed files block by block", () => {
+  test("a second image hard-links unchanged files and reuses the unchanged blocks of changed files", () => {
     const many = Object.fromEntries(
       Array.from({ length: 100 }, (_, at) => [`d${at % 7}/f${at}`, `content ${at}`.repeat(50)]),
     );
@@ -98,7 +99,7 @@ describe.each(worlds)("$world", ({ make }) => {
       ...rest,
       "d5/renamed": renamed ?? "",
       "d1/f1": "changed",
-      // One block in front: what follows is at another offset.
+      // Prepend one block, which shifts all the others.
       big: `${"y".repeat(BLOCK)}${big.join("")}`,
       run: { run: "run" },
     };
@@ -112,7 +113,7 @@ describe.each(worlds)("$world", ({ make }) => {
       sources,
     });
     expect(below(world.tree(world.roots.images), "group/app")).toEqual(grown(second));
-    expect(counted.blocks).toBe(3); // of d1/f1, and two of big
+    expect(counted.blocks).toBe(3); // one of d1/f1 and two of big
     expect(counted.stage).toMatchObject({
       linkedBlocks: 99,
       pendingCopies: { blocks: 1 },
@@ -121,17 +122,17 @@ describe.each(worlds)("$world", ({ make }) => {
     });
     const now = world.identities(world.roots.images);
     expect(inode(now, "group/app/d1/f8")).toBe(inode(linked, "group/app/d1/f8"));
-    // A link would have the time of before: it is a copy.
+    // The renamed file is copied, because a hard link would keep the old mtime.
     expect(inode(now, "group/app/d5/renamed")).not.toBe(inode(linked, "group/app/d0/f7"));
     expect(now.get("group/app/d1/f8")?.split(" ")[1]).toBe("2");
-    // The old tree is there until it is asked to go, and was not changed.
+    // The replaced tree stays unchanged until its deletion is requested.
     expect(below(world.tree(world.roots.images), "group/.tmp.app.s2")).toEqual(grown(first));
     done(world, "done", { kind: "delete_old", place: placeAt(world), stage: "s2" });
     expect([...world.tree(world.roots.images).keys()].filter((path) => path.includes(".tmp."))).toEqual([]);
     expect(below(world.tree(world.roots.images), "group/app")).toEqual(grown(second));
   });
 
-  test("a file that was renamed and then changed, or got another exec bit, is copied from the old one", () => {
+  test("copies blocks from the old file when it was renamed and then extended or made executable", () => {
     const blocks = Array.from({ length: 10 }, (_, at) => String(at).repeat(BLOCK));
     const before = put(world, { log: blocks.join(""), tool: "tool" });
     const second: Garden = { "old/log": `${blocks.join("")}more`, program: { run: "tool" } };
@@ -147,7 +148,7 @@ describe.each(worlds)("$world", ({ make }) => {
     expect(below(world.tree(world.roots.images), "group/app")).toEqual(grown(second));
   });
 
-  test("a block of the source is read as long as it is what was digested", () => {
+  test("reads a source block only while it still matches its hash", () => {
     const file = `${"a".repeat(BLOCK)}${"b".repeat(10)}`;
     const { index } = sealedOf(world, { "sub/file": file });
     const { bytes } = done(world, "bytes", readOf(world, index, 1));

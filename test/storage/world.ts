@@ -1,4 +1,7 @@
-/** Real descriptors in a temporary directory, and the disk in memory: the same stories are told over both. */
+/**
+ * Fixtures for storage tests. A "world" is a file system with a database, an image directory and a source directory. It
+ * is backed by either a real temporary directory or the simulated disk, so that the same tests run against both.
+ */
 import * as nodeFs from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -40,7 +43,7 @@ import { type Below, type CrashModel, type SimDisk, createSimDisk } from "../../
 import { valueOf } from "../../sim/sweep/uploads.ts";
 
 export type Roots = { readonly db: RootName; readonly images: RootName; readonly source: RootName };
-/** `directory`, or a link's target, or a file's mode, identity, number of names and content. */
+/** Text that describes one entry: `directory`, a symlink's target, or a file's mode and content. */
 export type Seen = string;
 
 export type World = {
@@ -48,7 +51,7 @@ export type World = {
   readonly roots: Roots;
   readonly context: StorageContext;
   openHandles(): number;
-  /** Ends the process: its handles and locks go. */
+  /** Simulates the end of the process, which releases its handles and locks. */
   restart(): void;
   tree(root: RootName): Map<string, Seen>;
   identities(root: RootName): Map<string, string>;
@@ -107,10 +110,10 @@ function realTree(root: string, show: (stat: nodeFs.Stats, content: string) => s
   return found;
 }
 
-/** Thrown in place of a call: nothing after it happens. */
+/** Thrown instead of performing a call, to simulate a power cut at that point. */
 export class PowerCut extends Error {}
 
-/** A fixed stream of numbers for each seed. */
+/** Returns a deterministic random number generator for a seed. */
 export function belowOf(seed: number): Below {
   let state = (seed * 2_654_435_761 + 12_345) >>> 0;
   return (bound) => {
@@ -163,12 +166,12 @@ function simTree(
 }
 
 export const worlds: readonly { readonly world: string; readonly make: () => Promise<World> }[] = [
-  { world: "real descriptors", make: realWorld },
-  { world: "memory, weak directories", make: async () => simWorld("weak") },
-  { world: "memory, ordered directories", make: async () => simWorld("ordered") },
+  { world: "real file system", make: realWorld },
+  { world: "simulated disk (weak crash model)", make: async () => simWorld("weak") },
+  { world: "simulated disk (ordered crash model)", make: async () => simWorld("ordered") },
 ];
 
-/** A world that is made anew for each test of a suite, and ended after it. */
+/** Returns a world that is recreated before each test of a suite and cleaned up afterwards. */
 export function freshWorld(make: () => Promise<World>): World {
   const world = {} as World;
   beforeEach(async () => void Object.assign(world, await make()));
@@ -176,7 +179,10 @@ export function freshWorld(make: () => Promise<World>): World {
   return world;
 }
 
-/** The same world, in which `before` is told of each call, and may throw in its place. */
+/**
+ * Returns a view of the world that calls `before` ahead of each file-system call. `before` may throw to prevent the
+ * call.
+ */
 export function watched(world: World, before: (call: FsCall) => void): World {
   const perform = (call: FsCall): FsValue => {
     before(call);
@@ -185,7 +191,7 @@ export function watched(world: World, before: (call: FsCall) => void): World {
   return { ...world, fs: { perform } };
 }
 
-/** The same world, in which some calls fail. */
+/** Returns a view of the world in which the calls selected by `fails` fail with `code`. */
 export function failing(
   world: World,
   fails: (call: FsCall) => boolean,
@@ -196,12 +202,15 @@ export function failing(
   });
 }
 
-/** Whether a call is of this kind, and of this name. */
+/** Returns a predicate that matches calls of the given kind on the given name. */
 export function isCall(kind: FsCall["call"], name: string): (call: FsCall) => boolean {
   return (call) => call.call === kind && "name" in call && call.name === name;
 }
 
-/** Another program works in a folder below a root: `a/b`, or nothing for the root itself. */
+/**
+ * Runs a routine in a directory below a root, as another process would. `path` is like `a/b`, or empty for the root
+ * itself.
+ */
 export function inFolder<T>(
   world: World,
   root: RootName,
@@ -215,8 +224,12 @@ export function inFolder<T>(
   );
 }
 
-/** What a tree is planted from: a content, a content that is executable, a link's target, or null for a directory. */
+/**
+ * Specifies one entry: a file's content, an executable's content (`run`), a symlink's target (`to`), or null for a
+ * directory.
+ */
 export type Plant = string | { readonly run: string } | { readonly to: string } | null;
+/** Specifies a directory tree as a map from relative paths to entries. */
 export type Garden = Readonly<Record<string, Plant>>;
 
 export const fileName = (text: string): FileName => {
@@ -227,7 +240,9 @@ export const fileName = (text: string): FileName => {
 
 const bytesOfText = (text: string) => Uint8Array.from(Buffer.from(text, "latin1"));
 
-/** Replaces everything below a root. Paths are byte strings, parents are made. */
+/**
+ * Replaces the contents of a directory with the given tree. Paths are byte strings, and missing parents are created.
+ */
 export function plant(world: World, root: RootName, garden: Garden, below: readonly string[] = []): void {
   runProgram(world.fs, planted(root, garden, below));
 }
@@ -259,7 +274,7 @@ export function run(world: World, request: DiskRequest): DiskResult {
   return runProgram(world.fs, programOf(request, world.context));
 }
 
-/** The value of a request that has to succeed. */
+/** Runs a request that must succeed, and returns its value. */
 export function done<K extends DiskValue["kind"]>(
   world: World,
   kind: K,
@@ -274,7 +289,9 @@ export function codeOf(result: DiskResult): string {
 
 export type Sealed = { readonly index: PackedIndex; readonly text: Uint8Array };
 
-/** The uploader's half: walks, digests in two pieces, prints. */
+/**
+ * Builds the source's index as the uploader does: walks the tree, hashes it in two halves, and serialises the index.
+ */
 export function seal(world: World): Sealed {
   const root = world.roots.source;
   const { tree } = done(world, "tree", { kind: "walk", root });
@@ -289,7 +306,7 @@ export function seal(world: World): Sealed {
   return done(world, "sealed", { kind: "seal_index", tree });
 }
 
-/** The source becomes this tree. */
+/** Replaces the source with the given tree, and returns its index. */
 export function sealedOf(world: World, garden: Garden): Sealed {
   plant(world, world.roots.source, garden);
   return seal(world);
@@ -302,22 +319,22 @@ export function stateOf(image: ImageId, timestamp: number): SignedState {
 export const PATH = "/key/group/app" as VPath;
 export const placeAt = (world: World, path: VPath = PATH): Place => ({ path, root: world.roots.images });
 
-/** Without a place, a stage and a mode: the first append to `PATH`. */
+/** Describes an upload. By default it is an append to `PATH` in stage `s1`. */
 export type Upload = {
   readonly sealed: Sealed;
   readonly place?: Place;
   readonly stage?: string;
   readonly mode?: UploadMode;
   readonly sources?: readonly { readonly path: VPath; readonly image: ImageId }[];
-  /** Milliseconds since 1970. What replaces is newer, unless it is given. */
+  /** Signing time in milliseconds since 1970. The default for a replace is later than the default for an append. */
   readonly timestamp?: number;
   readonly wall?: UnixMs;
 };
 
-/** Later than any time on a disk. */
+/** A wall-clock time that is later than any timestamp on a disk. */
 export const WALL = 4_000_000_000_000 as UnixMs;
 
-/** All requests of an upload, block contents read from the source when they are needed. */
+/** Yields every disk request of an upload, including the reads of missing blocks from the source. */
 export function* requestsOf(world: World, upload: Upload): Generator<DiskRequest, void, DiskResult> {
   const { place = placeAt(world), stage = "s1", mode = "append", sealed } = upload;
   const { index, text } = sealed;
@@ -370,7 +387,7 @@ export function writeOf(
 
 export type Counted = { blocks: number; stage: Extract<DiskValue, { kind: "stage" }> | null };
 
-/** The whole upload; any failure is an error. */
+/** Runs a whole upload, and throws if any request fails. */
 export function upload(world: World, asked: Upload): Counted {
   const counted: Counted = { blocks: 0, stage: null };
   const requests = requestsOf(world, asked);
@@ -385,14 +402,14 @@ export function upload(world: World, asked: Upload): Counted {
   return counted;
 }
 
-/** Uploads a tree. */
+/** Writes a tree to the source and uploads it. */
 export function put(world: World, garden: Garden, more: Omit<Upload, "sealed"> = {}): Sealed {
   const sealed = sealedOf(world, garden);
   upload(world, { ...more, sealed });
   return sealed;
 }
 
-/** Does all of an upload but its commit, and returns that. */
+/** Runs an upload up to its commit, and returns the commit request without running it. */
 export function upToCommit(world: World, asked: Upload): Commit {
   const requests = requestsOf(world, asked);
   for (let next = requests.next(); next.done !== true; next = requests.next(run(world, next.value)))
@@ -400,7 +417,7 @@ export function upToCommit(world: World, asked: Upload): Commit {
   throw new Error("an upload ends with its commit");
 }
 
-/** A world after a restart, in which one image with one file was uploaded to each path. */
+/** Returns a restarted world in which a one-file image has been uploaded to each path. */
 export function uploadedTo(paths: readonly VPath[]): { readonly world: SimWorld; readonly image: ImageId } {
   const world = simWorld("weak");
   const sealed = sealedOf(world, { file: "1" });
@@ -417,7 +434,7 @@ export function adoptRequest(world: World, tag = "r1", numLevels = 2): DiskReque
   return { kind: "adopt", key: "key", root: world.roots.images, numLevels, tag };
 }
 
-/** A start: what it reads of the last run, and finds in its directory. */
+/** Runs startup recovery, and returns the records of the last run together with the images found. */
 export function started(world: World, tag = "r1", numLevels = 2): LastRun & Inventory {
   const last = done(world, "recovered", recoverRequest(tag));
   const { found, kept, problems, unread, complete } = done(
@@ -435,20 +452,20 @@ export function started(world: World, tag = "r1", numLevels = 2): LastRun & Inve
   };
 }
 
-/** The process ends, and the next one starts. */
+/** Simulates a process restart, and runs startup recovery. */
 export function restarted(world: World, tag = "r1"): LastRun & Inventory {
   world.restart();
   return started(world, tag);
 }
 
-/** The entries below a path, as `tree` shows it. */
+/** Returns the entries of `tree` below a path, with relative keys. */
 export function below(tree: Map<string, Seen>, path: string): Map<string, Seen> {
   const found = new Map<string, Seen>();
   for (const [key, what] of tree) if (key.startsWith(`${path}/`)) found.set(key.slice(path.length + 1), what);
   return found;
 }
 
-/** What a garden looks like once it is an image. */
+/** Returns the entries that `tree` should show once the given tree is committed as an image. */
 export function grown(garden: Garden): Map<string, Seen> {
   const found = new Map<string, Seen>();
   for (const [path, what] of Object.entries(garden)) {

@@ -1,4 +1,7 @@
-/** What a command has written into the tree of a new version, whose unchanged files are those of the visible image. */
+/**
+ * Tests the detection of files that a hook has modified in a new version's tree. Unchanged files are hard-linked to the
+ * live image, so such a write damages that image too.
+ */
 import { beforeEach, describe, expect, test } from "vitest";
 import type { FsCall, Handle, StorageProgram } from "../../kernel/storage/call.ts";
 import { link, openFile, openForWrite, setMode, unlink, using, write } from "../../kernel/storage/calls.ts";
@@ -35,7 +38,10 @@ describe.each(worlds)("$world", ({ world: name, make }) => {
     since = complete(second);
   });
 
-  /** All of an upload up to where a check looks at its tree. */
+  /**
+   * Runs an upload up to the point where the `check` hook would see its tree. Returns the time at which the stage
+   * became ready.
+   */
   function complete(next: Sealed): number {
     const place = placeAt(world);
     const { image } = next.index;
@@ -57,21 +63,21 @@ describe.each(worlds)("$world", ({ world: name, make }) => {
     return { files, others };
   };
 
-  /** What the command does in a folder of its tree. */
+  /** Runs `act` in a directory of the staged tree, as a hook would. */
   function command(folder: readonly string[], act: (dir: Handle) => StorageProgram<void>): void {
     inFolder(world, world.roots.images, ["group", ".tmp.app.s2", ...folder].join("/"), act);
   }
   const overwrite = (name: string, text: string) => (dir: Handle) =>
     using(openForWrite(dir, fileName(name)), (file) => write(file, 0, Buffer.from(text)));
 
-  test("a file that keeps its size is found, in the visible image as well", () => {
+  test("detects a same-size write in both the stage and the live image", () => {
     command(["sub"], overwrite("same", "BYTES"));
     expect(below(world.tree(world.roots.images), "group/app/sub").get("same")).toBe("644 BYTES");
     expect(writtenIn(second, "s2")).toEqual({ files: ["/sub/same"], others: [] });
     expect(writtenIn(first, null)).toEqual({ files: ["/sub/same"], others: [] });
   });
 
-  test("a file of the new version alone is found there, and so are modes and further names", () => {
+  test("detects writes to new files, changed modes and added entries", () => {
     command([], overwrite("new", "N"));
     command(["sub"], function* (dir) {
       yield* using(openFile(dir, fileName("other")), (file) => setMode(file, 0o600));
@@ -81,13 +87,14 @@ describe.each(worlds)("$world", ({ world: name, make }) => {
     expect(writtenIn(first, null)).toEqual({ files: ["/sub/other"], others: [] });
   });
 
-  test("the same bytes written again change nothing", () => {
+  test("ignores a file that was rewritten with the same content", () => {
     command(["sub"], overwrite("same", "bytes"));
     expect(writtenIn(second, "s2")).toEqual({ files: [], others: [] });
   });
 
-  test("without a change each name is looked at once, and no file is read", () => {
-    if (name === "real descriptors") relink(); // the disk in memory counts its own time in other units than a server sets
+  test("stats each entry once and reads no file when nothing has changed", () => {
+    // The simulated disk's clock uses different units from the times that a server sets.
+    if (name === "real file system") relink();
     const made: FsCall[] = [];
     const result = run(
       watched(world, (call) => void made.push(call)),
@@ -99,7 +106,7 @@ describe.each(worlds)("$world", ({ world: name, make }) => {
     expect(made.filter(({ call }) => call === "digest_blocks")).toEqual([]);
   });
 
-  /** As when another image begins or ceases to share the file. */
+  /** Adds and removes a hard link, as happens when another image starts or stops sharing the file. */
   function relink(): void {
     command(["sub"], function* (dir) {
       yield* using(openFile(dir, fileName("same")), (file) => link(file, dir, fileName("copy")));

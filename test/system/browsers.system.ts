@@ -1,6 +1,6 @@
 /**
- * Unchanged browsers and nginx meet real servers: no option lets a browser ignore an error. Needs Debian's packages chromium,
- * firefox-esr and nginx.
+ * Opens the dashboard of real servers in stock browsers, directly and through nginx. No browser option suppresses
+ * certificate errors. Requires the Debian packages chromium, firefox-esr and nginx.
  */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -47,7 +47,7 @@ async function restart(server: number): Promise<void> {
   await rig.start(server);
 }
 
-test("Chromium opens the pages of two closed servers after its warning, and does not warn again after a restart", async () => {
+test("Chromium opens a closed server's dashboard after a certificate warning, and does not warn again after a server restart", async () => {
   const page = await chromium.newPage(SIGNED_IN);
   for (const server of CLOSED) {
     await expect(page.goto(`https://${hostOf(server)}/`)).rejects.toThrow("ERR_CERT_AUTHORITY_INVALID");
@@ -63,12 +63,15 @@ test("Chromium opens the pages of two closed servers after its warning, and does
   await page.close();
 });
 
-/** Firefox has its warning in a shadow tree in newer versions, with other ids. */
+/**
+ * Returns a script that finds a button on Firefox's certificate warning. Newer versions use a shadow DOM and different
+ * IDs.
+ */
 const buttonOf = (...ids: readonly string[]): string => `
   const root = document.querySelector("net-error-card")?.shadowRoot ?? document;
   return [...root.querySelectorAll("${ids.map((id) => `#${id}`).join()}")].find((each) => each.checkVisibility() && !each.disabled) ?? null;`;
 
-test("Firefox does the same", async () => {
+test("Firefox opens a closed server's dashboard after a certificate warning, and does not warn again after a server restart", async () => {
   const firefox = await launchFirefox(rig.path("firefox"));
   onTestFinished(() => firefox.close());
   const textOf = (id: string) => () => firefox.run(`return document.getElementById("${id}")?.textContent`);
@@ -90,7 +93,7 @@ test("Firefox does the same", async () => {
   await expect.poll(textOf("following"), SOON).toContain("seen from n1");
 });
 
-/** Runs nginx with the recipe until the test ends; its port. */
+/** Runs nginx with the packaged configuration until the test ends, and returns its port. */
 async function proxyTo(upstream: string): Promise<number> {
   const port = await freePort("127.0.0.1");
   const folder = rig.path(`nginx-${port}`);
@@ -121,7 +124,7 @@ test.each([
   ["an open", "http", OPEN, "1 server \u00b7 all healthy"],
   ["a closed", "https", 1, BOTH_WELL],
 ])(
-  "nginx shows the page of %s cluster below /ciruela/, and nothing leaves that prefix",
+  "nginx serves the dashboard of %s cluster under /ciruela/, and all requests stay under that prefix",
   async (_, scheme, server, summary) => {
     const place = `http://www.example.org:${await proxyTo(`${scheme}://${hostOf(server)}`)}/ciruela`;
     const page = await chromium.newPage(SIGNED_IN);
@@ -138,7 +141,7 @@ test.each([
   },
 );
 
-test("a page whose first question fails at the proxy does not say that all is well", async () => {
+test("the dashboard does not report a healthy cluster when its first request fails at the proxy", async () => {
   const page = await chromium.newPage();
   await page.route(/\/servers\//, (route) => route.fulfill({ status: 502 }));
   await page.goto(`http://${hostOf(OPEN)}/`);

@@ -1,10 +1,16 @@
-/** A real Chromium: Debian's package `chromium`, or what the variable CHROMIUM names. Nothing is downloaded. */
+/**
+ * Launches an installed Chromium: the Debian package `chromium`, or the executable named by the CHROMIUM variable. It
+ * never downloads a browser.
+ */
 import { existsSync } from "node:fs";
 import { type Browser, chromium } from "playwright-core";
 
 const USUAL = ["/usr/bin/chromium", "/usr/bin/chromium-browser", "/usr/bin/google-chrome"];
 
-/** Chromium asks hosts of its maker by itself: so only names of examples have an address, that of the loopback. */
+/**
+ * Stops Chromium from contacting its vendor's hosts. Only `*.example.org` resolves, and it points to the loopback
+ * address.
+ */
 const NO_OTHER_HOSTS =
   "--host-resolver-rules=MAP *.example.org 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.*, EXCLUDE localhost";
 
@@ -16,7 +22,7 @@ export async function launchChromium(): Promise<Browser> {
       `no Chromium at ${named ?? USUAL.join(", ")}: apt-get install chromium fonts-dejavu-core, or set CHROMIUM`,
     );
   }
-  // Root has no sandbox of Chromium's; the page is a file that was just written.
+  // Chromium's sandbox does not work as root. Disabling it is safe, because the tests load only their own pages.
   return await chromium.launch({
     executablePath: path,
     args: ["--no-sandbox", "--disable-quic", NO_OTHER_HOSTS],

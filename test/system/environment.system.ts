@@ -1,8 +1,10 @@
 /**
- * Servers in surroundings that are not as they should be: file systems that are full or not to be written, few
- * descriptors, no /proc, a kernel without an exchange of names, a process that is stopped for a while, an image folder
- * that is not mounted. They stay up and say what is wrong, heal without a restart, or refuse to start with the reason.
- * Needs root and Debian's mount, util-linux and strace.
+ * Runs servers in broken environments: full or read-only file systems, few file descriptors, no /proc, no atomic rename
+ * exchange, a suspended process and an unmounted image directory. A server must either stay up, report the problem and
+ * recover without a restart, or refuse to start and give the reason.
+ *
+ * Requires root and the Debian packages mount, util-linux and strace. `test/bad-input/catalog.ts` quotes the test
+ * titles; the codes in them are its IDs.
  */
 import { execFileSync, spawnSync } from "node:child_process";
 import { connect } from "node:net";
@@ -44,7 +46,7 @@ afterEach(async () => {
   await rig.close();
 });
 
-/** The images of the third server are in a file system in memory of their own. */
+/** Mounts a tmpfs over the third server's image directory, and returns the mount point. */
 function mountImages(options: string): string {
   const at = rig.rootOf(3);
   execFileSync("mount", ["-t", "tmpfs", "-o", options, "tmpfs", at]);
@@ -66,12 +68,13 @@ const upload = async (name: string, files = 1) => {
     `${tree(name, files)}:/site/${name}`,
     rig.addressOf(1),
   );
-  expect([0, 3], stderr).toContain(status); // 3: of the three servers one may not have it in time
+  // Status 3 is allowed, because one of the three servers may miss the deadline.
+  expect([0, 3], stderr).toContain(status);
 };
 const has = (server: number, name: string) => readdirSync(rig.rootOf(server)).includes(name);
 const problems = async (server: number) =>
   ((await rig.page(server)) as { problems: { about: string; what: string }[] }).problems;
-/** The third server says so, and once it can, it has the image and nothing to say. */
+/** Waits until the third server reports a matching problem on its status page. */
 async function expectTold(about: string, what: RegExp): Promise<void> {
   await until(`${about} is told`, async () =>
     (await problems(3)).some((each) => each.about === about && what.test(each.what)),
@@ -82,7 +85,7 @@ async function expectHealed(name: string): Promise<void> {
   await until("nothing is wrong", async () => (await problems(3)).length === 0, HEAL_MS);
 }
 
-test("BF13 BS13 images on a file system that turns read-only: told, and fetched when it can be written again", async () => {
+test("BF13 BS13 reports a read-only image file system, and resumes downloads once it is writable", async () => {
   const at = mountImages("size=64m");
   for (const each of ALL) await rig.start(each);
   await upload("before");
@@ -97,7 +100,7 @@ test("BF13 BS13 images on a file system that turns read-only: told, and fetched 
   await expectHealed("during");
 });
 
-test("BF12 a file system without inodes: told, and fetched when there are more", async () => {
+test("BF12 reports inode exhaustion, and resumes the download once inodes are available", async () => {
   const at = mountImages("size=64m,nr_inodes=60");
   for (const each of ALL) await rig.start(each);
   await upload("many", 200);
@@ -106,7 +109,7 @@ test("BF12 a file system without inodes: told, and fetched when there are more",
   await expectHealed("many");
 });
 
-test("BE5 64 descriptors, and a hundred connections that say nothing: the others get through", async () => {
+test("BE5 downloads an image despite a limit of 64 file descriptors and 100 idle connections", async () => {
   await rig.start(1);
   await rig.start(2);
   await rig.startUnder(["prlimit", "--nofile=64:64"], 3);
@@ -120,7 +123,7 @@ test("BE5 64 descriptors, and a hundred connections that say nothing: the others
   await until("nothing is wrong", async () => (await problems(3)).length === 0, HEAL_MS);
 });
 
-test("BE5 without /proc, and without an exchange of names, a start says what it needs", async () => {
+test("BE5 refuses to start and explains why when /proc or atomic rename exchange is missing", async () => {
   const noProc = rig.startUnder(
     ["unshare", "-m", "sh", "-c", 'mount -t tmpfs tmpfs /proc && exec "$@"', "sh"],
     1,
@@ -131,17 +134,17 @@ test("BE5 without /proc, and without an exchange of names, a start says what it 
   await expect(noExchange).rejects.toThrow(/ended with 78 [^]*exchange_unsupported/);
 });
 
-test("BE6 a server that is stopped for longer than its peers wait catches up when it goes on", async () => {
+test("BE6 catches up after being suspended for longer than the connection timeout", async () => {
   for (const each of ALL) await rig.start(each);
   process.kill(rig.pidOf(3), "SIGSTOP");
-  await sleep(12_000); // twice as long as a silent connection lives
+  await sleep(12_000); // Twice the timeout for a silent connection.
   await upload("meanwhile");
   expect(has(3, "meanwhile")).toBe(false);
   process.kill(rig.pidOf(3), "SIGCONT");
   await expectHealed("meanwhile");
 });
 
-test("BF7 an image folder that is not mounted: told, nothing is taken for removed, and back after the mount", async () => {
+test("BF7 reports an unmounted image directory, does not treat its images as removed, and recovers once it is mounted", async () => {
   for (const each of ALL) await rig.start(each);
   await upload("one");
   await until("one is there", () => has(3, "one"));
@@ -160,7 +163,7 @@ test("BF7 an image folder that is not mounted: told, nothing is taken for remove
   expect(await problems(3)).toEqual([]);
 });
 
-test("BS12 a server that is restored from a backup has what came after it again", async () => {
+test("BS12 downloads newer uploads again after being restored from a backup", async () => {
   for (const each of ALL) await rig.start(each);
   await upload("one");
   await until("one is there", () => has(3, "one"));
@@ -181,7 +184,7 @@ test("BS12 a server that is restored from a backup has what came after it again"
   expect(await problems(3)).toEqual([]);
 });
 
-test("BF5 a file of another owner, and one that cannot be changed, are not shared with the next image", async () => {
+test("BF5 does not hard-link a file into a new image if it is immutable or has another owner", async () => {
   await rig.start(3);
   const share = (file: string) => statSync(`${rig.rootOf(3)}/second/${file}`).nlink;
   const send = async (name: string, more: Readonly<Record<string, string>>) => {
@@ -200,7 +203,7 @@ test("BF5 a file of another owner, and one that cannot be changed, are not share
   }
 });
 
-test("BL2 a folder of a source that its user may not read is named, and nothing is sent", async () => {
+test("BL2 names an unreadable source directory and uploads nothing", async () => {
   await rig.start(1);
   const source = tree("closed");
   mkdirSync(`${source}/secret`, { mode: 0o700 });
@@ -231,7 +234,7 @@ test("BL2 a folder of a source that its user may not read is named, and nothing 
   expect(has(1, "closed")).toBe(false);
 });
 
-test("BF9 a tree with more levels than there are descriptors is told, and delays no other upload", async () => {
+test("BF9 reports a tree deeper than the file descriptor limit, and still completes other uploads", async () => {
   await rig.startUnder(["prlimit", "--nofile=100:100"], 3);
   const deep = rig.path("deep");
   plant(deep, { [`${"d/".repeat(120)}file`]: "deep" });

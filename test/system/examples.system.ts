@@ -1,4 +1,7 @@
-/** The examples for Go and PHP of the manual read while their directory is exchanged. Needs Go 1.25, and Debian's `php-cli`. */
+/**
+ * Runs the manual's Go and PHP examples while the directory that they read is atomically replaced. Requires Go 1.25 and
+ * the Debian package `php-cli`.
+ */
 import { execFileSync } from "node:child_process";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -15,7 +18,7 @@ const rename = koffi.load("libc.so.6").func("int renameat2(int, const char *, in
 const folder = mkdtempSync(join(tmpdir(), "ciruela-examples-"));
 afterAll(() => rmSync(folder, { recursive: true }));
 
-/** Each program prints both files whenever they differ from those before, and ends at the last version. */
+/** Builds the Go example. Like the PHP one, it prints both files whenever they change and exits at the last version. */
 function go(site: string): readonly string[] {
   const text = `package main
 import ("errors"; "fmt"; "os")
@@ -44,7 +47,7 @@ ${exampleIn("php", site)}
 test.each([
   ["Go", go],
   ["PHP", php],
-])("the example for %s never reads files of two versions", { timeout: 300_000 }, async (name, commandFor) => {
+])("the %s example never mixes files from two versions", { timeout: 300_000 }, async (name, commandFor) => {
   const version = (number: number): string =>
     plant(join(folder, `${name}-${number}`), { "index.html": `${number}`, "style.css": `${number}` });
   const site = version(0);

@@ -1,6 +1,8 @@
 /**
- * A real Firefox: Debian's package `firefox-esr`, or what the variable FIREFOX names. Playwright drives only its own build, so this
- * speaks Marionette: messages are `LENGTH:JSON`, questions `[0, id, command, values]`, answers `[1, id, error, result]`.
+ * Launches an installed Firefox: the Debian package `firefox-esr`, or the executable named by the FIREFOX variable.
+ *
+ * Playwright can drive only its own Firefox build, so this module uses the Marionette protocol directly. Messages are
+ * framed as `LENGTH:JSON`. A request is `[0, id, command, values]`, and a response is `[1, id, error, result]`.
  */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -10,24 +12,28 @@ import { join } from "node:path";
 import { until } from "../rig/process.ts";
 
 export type Firefox = {
-  /** Rejects with Marionette's name of the error, such as `insecure certificate`. */
+  /** Navigates to `url`. On failure, rejects with Marionette's error name, such as `insecure certificate`. */
   goto(url: string): Promise<void>;
-  /** The value that the body of a function returns in the page. */
+  /** Runs `body` as a function body in the page and returns its result. */
   run(body: string): Promise<unknown>;
-  /** Clicks the element that the body of a function returns, as a pointer does. */
+  /** Runs `body` in the page and clicks the element that it returns, as a mouse would. */
   click(body: string): Promise<void>;
   close(): Promise<void>;
 };
 
 const PREFERENCES = {
-  "marionette.port": 0, // a free one, which it writes into the profile
-  "network.dns.disabled": true, // Firefox asks hosts of its maker by itself; addresses need no DNS
+  "marionette.port": 0, // Firefox picks a free port and writes it to the profile.
+  "network.dns.disabled": true, // Stops Firefox from contacting its vendor's hosts. The tests use only IP addresses.
   "network.captive-portal-service.enabled": false,
   "network.connectivity-service.enabled": false,
   "network.trr.mode": 5,
 };
 
-/** @param profile  a folder, which keeps what a user has consented to */
+/**
+ * Starts a headless Firefox and connects to it.
+ *
+ * @param profile profile directory, where Firefox stores the certificate exceptions that the user accepts
+ */
 export async function launchFirefox(profile: string): Promise<Firefox> {
   mkdirSync(profile, { recursive: true });
   const lines = Object.entries(PREFERENCES).map(([name, value]) => `user_pref("${name}", ${value});\n`);
@@ -76,7 +82,7 @@ function questionsTo(port: number): (command: string, values: object) => Promise
       if (unread.length < end) return;
       const message = JSON.parse(unread.toString("utf8", colon + 1, end)) as Answer;
       unread = unread.subarray(end);
-      waiting.get(message[1])?.(message); // the greeting has no id
+      waiting.get(message[1])?.(message); // Marionette's initial greeting has no ID and is ignored.
     }
   });
   return async (command, values) => {

@@ -1,4 +1,7 @@
-/** One file of a directory changed on a hundred real servers, by a client that knows one of them. */
+/**
+ * Checks that a change to one file reaches 100 real servers, from a client that is given at most three of their
+ * addresses.
+ */
 import { readFileSync, writeFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../adapters/built.ts";
@@ -6,7 +9,7 @@ import { until } from "../rig/process.ts";
 import { plant, Rig } from "../rig/rig.ts";
 
 const SERVERS = Array.from({ length: 100 }, (_, at) => at + 1);
-const AT_ONCE = 4; // more of them starting would only wait for each other
+const AT_ONCE = 4; // Servers started concurrently. Starting more at once would only make them compete.
 const MINUTES = 60_000;
 
 let rig: Rig;
@@ -28,7 +31,7 @@ const on = (server: number, file: string) => {
 };
 const everywhere = (file: string, content: string) => SERVERS.every((each) => on(each, file) === content);
 
-test("sync, edit and put-file, each until a hundred servers have said that they hold it", {
+test("sync, edit and put-file each update a directory on all 100 servers", {
   timeout: 10 * MINUTES,
 }, async () => {
   const hosts = SERVERS.slice(0, 3).map((each) => rig.addressOf(each));

@@ -1,6 +1,7 @@
 /**
- * What a user does first, where neither a compiler nor Python nor make is: packs a fresh clone and installs the file, or
- * installs from a git URL, and has three servers that pass a directory on. Needs git and a package registry.
+ * Tests installation with npm on a machine that has no compiler, Python or make: from the tarball of a fresh clone, and
+ * from a git URL. The installed demo must then replicate a directory to three servers. Requires git and a package
+ * registry.
  */
 import { execFileSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, realpathSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
@@ -8,8 +9,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 
-const INSTALL_MS = 900_000; // on a busy machine
-const PROGRAMS = ["node", "npm", "git", "sh", "env", "basename", "sed", "uname"]; // the last three are for git
+const INSTALL_MS = 900_000; // Allows for a busy machine.
+/** The only programs on PATH. Git needs the last three. */
+const PROGRAMS = ["node", "npm", "git", "sh", "env", "basename", "sed", "uname"];
 let folder = "";
 let clone = "";
 
@@ -42,12 +44,12 @@ afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
 test.each<[string, () => string]>([
   [
-    "the file that `npm pack` makes of a fresh clone",
+    "the `npm pack` tarball of a fresh clone",
     () => join(clone, run("npm", ["pack", "--silent"], clone).trim()),
   ],
   ["a git URL", () => `git+file://${clone}`],
 ])(
-  "%s installs without a compiler, and its servers pass a directory on",
+  "installs from %s without a compiler, and the installed servers replicate a directory",
   (what, make) => {
     const prefix = mkdtempSync(join(folder, "prefix-"));
     const from = make();
@@ -56,7 +58,8 @@ test.each<[string, () => string]>([
     console.log(`installed from ${what} in ${Math.round((performance.now() - startedAt) / 1_000)} s`);
     expect(run(join(prefix, "bin/ciruela"), ["--version"])).toMatch(/^\d+\.\d+/);
     const program = join(prefix, "lib/node_modules/ciruela/dist/adapters/demo/main.js");
-    run("node", [program, "--once", join(folder, "source")]); // ends with another status when a server lacks something
+    // The demo exits with a non-zero status if any server is missing a file.
+    run("node", [program, "--once", join(folder, "source")]);
   },
   INSTALL_MS,
 );

@@ -1,7 +1,9 @@
 /**
- * A thousand images that were signed over the last days, on three servers that have not the same of them, in a directory
- * with `keep-min 2, keep-max 100, keep-recent 1 day` and a keep list: what stays is what the rule of auto-clean says, and nothing
- * that is listed ever goes. States, indexes and trees are written as 0.6.12 has them, by code of the tests.
+ * Runs auto-clean on 1,000 images of different ages, spread unevenly over three servers. The base directory has a keep
+ * list, a minimum of 2 images, a maximum of 100 and `keep-recent: 1 day`. The surviving images must match the
+ * documented rules, and no listed image may ever be removed.
+ *
+ * Test code writes the state files, indexes and trees directly, in the on-disk format of ciruela 0.6.12.
  */
 import { mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";
@@ -15,7 +17,7 @@ import { tree, type Tree } from "../programs/interop/tree.ts";
 const SERVERS = [1, 2, 3];
 const IMAGES = 1_000;
 const [KEEP_MIN, KEEP_MAX, DAY_MS] = [2, 100, 86_400_000];
-const RECENT = 150; // more than keep-max
+const RECENT = 150; // Number of images less than a day old. It deliberately exceeds `KEEP_MAX`.
 const WAIT_MS = 90_000;
 
 type Planted = {
@@ -35,7 +37,7 @@ beforeAll(async () => {
   const privateText = readFileSync(rig.keyFile, "utf8");
   key = { file: rig.keyFile, privateText, publicLine: rig.publicKey };
   const now = Date.now();
-  // The age is not in the order of the names; none comes near to a day while the test runs.
+  // Shuffle the ages so that they do not follow name order. No image crosses the one-day boundary during the test.
   planted = Array.from({ length: IMAGES }, (_, at) => {
     const rank = (at * 377) % IMAGES;
     const age = rank < RECENT ? rank * 60_000 : DAY_MS + (rank - RECENT + 60) * 60_000;
@@ -46,7 +48,7 @@ beforeAll(async () => {
 });
 afterAll(() => rig.close());
 
-/** The rules once more, step by step as they are written there. */
+/** Reference implementation of the documented auto-clean rules. Returns the names of the images that must survive. */
 function keptBy(images: readonly Planted[], now: number): readonly string[] {
   if (images.length <= KEEP_MIN) return images.map(({ name }) => name).toSorted();
   const newest = images.toSorted((a, b) => b.signedAt - a.signedAt);
@@ -63,7 +65,10 @@ function plantOn(server: number, path: string, signedAt: number, content: Tree):
   plantImage({ db: `${own}/db`, folder: `${own}${path}`, path, content, signedAt, key });
 }
 
-/** Two of which one goes, in a directory without a list: when it is gone, its server has looked at all of them twice. */
+/**
+ * Writes two images to a base directory without a keep list. Once auto-clean removes the older one, it has run two full
+ * passes.
+ */
 function plantProof(server: number): void {
   for (const [name, days] of [
     ["goes", 3],
@@ -79,7 +84,7 @@ const inodesOn = (server: number, names: readonly string[]) =>
 const keepListProblem = async (server: number) =>
   /keep list of old/.test(JSON.stringify(await rig.page(server)));
 
-test("without a list that can be read nothing goes, and that is reported; with it exactly the others go, everywhere", async () => {
+test("auto-clean reports an unreadable keep list and removes nothing, then removes exactly the expected images once it is readable", async () => {
   const text = `# the archive\n${listed.join("\n")}\nnobody-has-this\n`;
   for (const server of SERVERS) {
     const rules = [
@@ -98,7 +103,7 @@ test("without a list that can be read nothing goes, and that is reported; with i
   for (const [server, images] of here)
     for (const { name, signedAt, content } of images) plantOn(server, `/old/${name}`, signedAt, content);
   for (const server of [1, 2]) plantProof(server);
-  mkdirSync(listOf(2)); // root reads everything, but no directory
+  mkdirSync(listOf(2)); // Make the keep list unreadable by making it a directory, because root ignores permissions.
   writeFileSync(listOf(3), text);
   const inodes = inodesOn(1, listed);
   await Promise.all(SERVERS.map((server) => rig.start(server)));
@@ -121,7 +126,7 @@ test("without a list that can be read nothing goes, and that is reported; with i
   await until(
     "all have what is kept, and nothing else",
     () => {
-      // Nothing listed is missing for a moment, not even on the way.
+      // An unchanged inode proves that a listed image was never removed and downloaded again.
       const missing = inodesOn(1, listed).findIndex((inode, at) => inode !== inodes[at]);
       if (missing >= 0) throw new Error(`${listed[missing]} was removed, or came anew`);
       return SERVERS.every((server) => imagesOn(server).join() === kept.join());
@@ -134,7 +139,7 @@ test("without a list that can be read nothing goes, and that is reported; with i
   for (const server of SERVERS) expect(imagesOn(server)).toEqual(kept);
 }, 600_000);
 
-/** The first has all, the second most, the third none. */
+/** Decides which images a server starts with: server 1 has all, server 2 has most and server 3 has none. */
 function isOn(server: number, at: number): boolean {
   return server === 1 || (server === 2 && at % 17 !== 5);
 }

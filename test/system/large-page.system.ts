@@ -1,7 +1,7 @@
 /**
- * The page of a cluster of 1,000 servers with 10,000 paths and as many changes: a real server process would say the same, by the
- * same code. The other servers are one mock that answers at all their addresses. Prints what opening and following cost.
- * Needs Debian's packages chromium and fonts-dejavu-core.
+ * Opens the dashboard of a cluster with 1,000 servers, 10,000 paths and 10,000 changes, and prints the cost of loading
+ * it and keeping it updated. The server's real HTTP code runs in this process, and a single mock responds for all other
+ * servers. Requires the Debian packages chromium and fonts-dejavu-core.
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -22,12 +22,15 @@ import { launchChromium } from "./chromium.ts";
 
 const SERVERS = 1_000;
 const PATHS = 10_000;
-const ROWS_MAX = 60; // of a screen of 800 pixels, with those above and below
+const ROWS_MAX = 60; // Maximum rows rendered in an 800-pixel viewport, including those just off screen.
 const FOLLOW_MS = 20_000;
 const SOON = { timeout: 60_000 };
 const FAST = { timeout: 60_000, interval: 10 };
 
-/** Every address of 127.0.0.0/8 reaches it. The last but one has a problem. */
+/**
+ * Source of a mock server that responds at every 127.0.0.0/8 address. The second-to-last mocked server reports a
+ * problem.
+ */
 const MOCK = `
 require("node:http").createServer((request, response) => {
   const number = Number(request.headers.host.split(":")[0].split(".").slice(2).reduce((sum, part) => sum * 250 + Number(part), 0));
@@ -96,7 +99,7 @@ afterAll(async () => {
 
 const countOf = (page: Page, tab: string): Promise<number> => page.locator(`.rows-${tab} .row`).count();
 
-/** When the first row of each list was there, in milliseconds since the page was asked for. */
+/** Browser script that records when the first row of each list appears, in milliseconds since navigation. */
 const NOTE_TIMES = `
 globalThis.times = {};
 new MutationObserver(() => {
@@ -104,7 +107,7 @@ new MutationObserver(() => {
     if (document.querySelector(".rows-" + tab + " .row") !== null) times[tab] ??= Math.round(performance.now());
 }).observe(document, { childList: true, subtree: true });`;
 
-/** Scrolls down a list for two seconds; the frames, and the longest of them in milliseconds. */
+/** Browser script that scrolls for two seconds, and returns the frame count and the longest frame in milliseconds. */
 const SCROLL = `new Promise((done) => {
   const start = performance.now();
   let last = start, longest = 0, frames = 0;
@@ -118,7 +121,7 @@ const SCROLL = `new Promise((done) => {
   });
 })`;
 
-test("rows are made for what is on the screen, wherever that is", async () => {
+test("renders only the visible rows of long lists while scrolling and searching", async () => {
   const page = await browser.newPage({ viewport: { width: 1280, height: 800 } });
   await page.addInitScript(NOTE_TIMES);
   await page.goto(`http://127.0.0.1:${splitAddress(http.address).port}/`);
@@ -131,7 +134,7 @@ test("rows are made for what is on the screen, wherever that is", async () => {
   await page.keyboard.press("End");
   await expect.poll(() => page.locator(".rows-paths .row:focus .name").textContent()).toBe("/site/v9999");
   expect(await countOf(page, "paths")).toBeLessThan(ROWS_MAX);
-  // Servers that have not been asked for it yet do not count as lacking it.
+  // A server that has not yet been queried about the path must not be counted as missing it.
   await expect
     .poll(() => page.locator(".rows-paths .row:focus .state").textContent(), SOON)
     .toBe("on 1000 of 1000");
@@ -146,14 +149,14 @@ test("rows are made for what is on the screen, wherever that is", async () => {
   const opened: unknown = await page.evaluate("globalThis.times");
   const following = await percentUsed(FOLLOW_MS);
   await page.close();
-  // What the test and its browser connection take in this process is no part of it.
+  // Subtract the baseline CPU usage of the test and its browser connection, which share this process.
   const own = (following - (await percentUsed(FOLLOW_MS))).toFixed(2);
   console.log(
     `rows after ${JSON.stringify(opened)} ms, scrolling ${JSON.stringify(scrolled)}, following ${own} %`,
   );
 });
 
-/** Of one processor, by this process. */
+/** Measures this process's CPU usage over `ms` milliseconds, as a percentage of one core. */
 async function percentUsed(ms: number): Promise<number> {
   const before = process.cpuUsage();
   await new Promise((done) => setTimeout(done, ms));

@@ -1,18 +1,21 @@
-/** What a person would see to be wrong with a page: text over text, parts over parts, letters too small to be read. */
+/**
+ * Detects layout defects in a rendered page: overlapping elements, text that is too small and elements outside the
+ * viewport.
+ */
 import type { Page } from "playwright-core";
 
 export type Looks = {
-  /** Pairs of boxes that overlap, and neither is inside the other in the document. */
+  /** Pairs of elements that overlap, where neither is an ancestor of the other. */
   readonly overlaps: readonly string[];
-  /** Text below 12 px. */
+  /** Elements whose font size is below 12 px. */
   readonly small: readonly string[];
-  /** Text that stands out of the window to the side. */
+  /** Elements that extend past the left or right edge of the viewport. */
   readonly outside: readonly string[];
-  /** Boxes that were compared. */
+  /** Number of elements that were checked. */
   readonly boxes: number;
 };
 
-/** As a script of the page: the tests know no DOM. */
+/** The check runs in the browser. It is a string because test code is compiled without DOM types. */
 const LOOK = `(() => {
   const SLACK = 1, SMALLEST = 12;
   const clipped = (element) => {
@@ -34,7 +37,7 @@ const LOOK = `(() => {
   const parts = [...document.querySelectorAll("header, .verdict, .card")].filter((each) => each.tagName !== "LI");
   const head = document.querySelector(".lane-head")?.getBoundingClientRect();
   const boxes = [...new Set([...texts, ...parts])].map(clipped).filter((box) => {
-    // Rows pass under the names of the lanes, which hide them.
+    // Rows scroll behind the lane headers, so ignore the part that the headers cover.
     if (head !== undefined && box.element.closest(".sequence") !== null) box.top = Math.max(box.top, head.bottom);
     return box.right - box.left > SLACK && box.bottom - box.top > SLACK;
   });

@@ -1,6 +1,9 @@
 /**
- * Programs of every day on a mounted directory, what reading it costs, and a reader that compares each byte while servers are killed.
- * Needs root, /dev/fuse, git, make, npm, python3, rsync, sqlite3 and vim. `MINUTES=10` lets the reader go on for so long.
+ * Tests `ciruela mount` with real servers: runs common programs on a mount, measures the cost of reads, and verifies
+ * every byte read while servers are being killed.
+ *
+ * Requires root, /dev/fuse, git, make, npm, python3, rsync, sqlite3 and vim. Set `MINUTES=10` to run the verifying
+ * reader for ten minutes.
  */
 import { execFileSync } from "node:child_process";
 import { randomFillSync, randomInt } from "node:crypto";
@@ -62,7 +65,7 @@ function timed<T>(what: string, act: () => T): T {
   return result;
 }
 
-test("grep, git, python3, cp and sqlite3 work on it", async () => {
+test("grep, git, python3, cp and sqlite3 work on a mounted directory", async () => {
   const source = rig.path("project");
   mkdirSync(join(source, "package"), { recursive: true });
   writeFileSync(join(source, "package", "__init__.py"), "answer = 41 + 1\n");
@@ -97,7 +100,7 @@ test("grep, git, python3, cp and sqlite3 work on it", async () => {
   expect(run("git", ["-c", "safe.directory=*", "log", "--format=%s"], served)).toBe("more\nall\n");
 });
 
-test("make, cp -a, tar, rsync, npm and vim work on it, and git fetches nothing in a second mount", async () => {
+test("make, cp -a, tar, rsync, npm and vim work on a writable mount, and git status downloads nothing on a second mount", async () => {
   const source = rig.path("work");
   mkdirSync(join(source, "package"), { recursive: true });
   writeFileSync(join(source, "Makefile"), "prog: prog.c\n\tcp prog.c prog\n");
@@ -112,7 +115,7 @@ test("make, cp -a, tar, rsync, npm and vim work on it, and git fetches nothing i
   git(source, "commit", "-qm", "all");
   const mounts = await upload(source, "/site/work");
 
-  // A newer source from another machine: what was built of the old one is built again.
+  // Update the source file from another client. `make` must notice that its target is now out of date.
   const newer = rig.path("prog.c");
   writeFileSync(newer, "new\n");
   await setTimeout(1_000);
@@ -163,7 +166,7 @@ test("make, cp -a, tar, rsync, npm and vim work on it, and git fetches nothing i
   expect((await mounts.later("end", "second")).status).toBe(0);
 });
 
-test("names of 100,000 files", async () => {
+test("lists a mounted directory of 100,000 files", async () => {
   const source = rig.path("many");
   for (let folder = 0; folder < 1_000; folder++) {
     const own = join(source, String(folder % 50), String(folder));
@@ -182,7 +185,7 @@ test("names of 100,000 files", async () => {
 }, 600_000);
 
 test(
-  "a part of 1 GiB moves little more than that part, and every byte is right while servers are killed",
+  "downloads little more than the bytes read from a 1 GiB image, and returns correct data while servers are killed",
   async () => {
     const source = rig.path("large");
     mkdirSync(source);
@@ -222,7 +225,7 @@ test(
         const at = randomInt(parts.length);
         const offset = randomInt(16 * MIB);
         const length = randomInt(1, 2 * MIB);
-        // Past the memory of the system, which would give most of it soon.
+        // Use O_DIRECT to bypass the page cache, which would soon serve most reads.
         const got = await readSome(open(at, constants.O_DIRECT), offset, length);
         expect(
           got.equals((parts[at] as Buffer).subarray(offset, offset + length)),
@@ -249,7 +252,7 @@ test(
   600_000 + MINUTES * 120_000,
 );
 
-/** Closes the file. */
+/** Reads up to `length` bytes at `offset`, then closes the file. */
 async function readSome(file: number, offset: number, length: number): Promise<Buffer> {
   const into = Buffer.alloc(length);
   let at = 0;

@@ -1,7 +1,8 @@
 /**
- * The page for people of ten real servers, in a real browser: it follows an upload, shows the server that was killed and the one
- * with a full disk, and whose key has changed a path. Needs Debian's packages chromium and fonts-dejavu-core, and user
- * namespaces for the small disk.
+ * Opens the dashboard of ten real servers in Chromium. It must show an upload's progress, a killed server, a full disk
+ * and the key that signed each change.
+ *
+ * Requires the Debian packages chromium and fonts-dejavu-core, and user namespaces to mount the small disk.
  */
 import { randomBytes } from "node:crypto";
 import { mkdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
@@ -44,7 +45,7 @@ async function open(viewport: typeof WIDE, colorScheme: "light" | "dark", server
 const textOf = async (page: Page, selector: string): Promise<string> =>
   (await page.textContent(selector)) ?? "";
 
-/** A disk of 6 MiB at `/srv`, which one server alone sees. */
+/** Command prefix that gives one server a private 6 MiB file system at `/srv`. */
 const SMALL_DISK = [
   "unshare",
   "--user",
@@ -57,7 +58,7 @@ const SMALL_DISK = [
 ];
 const ON_SMALL_DISK = "directory: /srv/site\nappend-only: false\nnum-levels: 1\n";
 
-/** How much each server has of the first version on its way. */
+/** Returns a function that reads each server's download progress for the first upload shown. */
 const sharesOf = (page: Page) => () =>
   page
     .locator("#ways .spread")
@@ -72,7 +73,8 @@ beforeAll(async () => {
   for (const each of all) {
     rig.configure(each, all, each > FULL ? { shop: {} } : {});
     const config = rig.path(`server-${each}`, "config");
-    writeFileSync(`${config}/server.yaml`, "download-rate: 3MB\n"); // so that it can be followed
+    // Throttle downloads, so that their progress can be observed.
+    writeFileSync(`${config}/server.yaml`, "download-rate: 3MB\n");
     writeFileSync(`${config}/master.key`, `${rig.publicKey.split(" ", 2).join(" ")} ${COMMENT}\n`);
   }
   writeFileSync(rig.path(`server-${FULL}`, "config/configs/site.yaml"), ON_SMALL_DISK);
@@ -84,7 +86,7 @@ afterAll(async () => {
   await rig?.close();
 });
 
-test("an upload is followed, and the killed server, the full disk and the key are seen at once", async () => {
+test("shows upload progress, a killed server, a full disk and the signing key", async () => {
   const [wide, narrow] = await Promise.all([open(WIDE, "light"), open(NARROW, "dark")]);
   await expect.poll(() => textOf(wide, "#summary"), SOON).toBe("10 servers \u00b7 all healthy");
 
@@ -133,21 +135,21 @@ test("an upload is followed, and the killed server, the full disk and the key ar
     await page.keyboard.press("Escape");
   }
 
-  // Of a directory that the server of the page does not have.
+  // Upload to a base directory that the dashboard's own server does not serve.
   const third = await rig.sync("--append", `${rig.path("server-1/config")}:/shop/rates`, rig.addressOf(8));
   expect(third.stderr).toContain("Upload to");
   await wide.click("#tab-paths");
   const rates = wide.locator(".rows-paths .row", { hasText: "/shop/rates" });
   await expect.poll(() => rates.locator(".state").textContent(), SOON).toBe("on 3 of 3");
   await expect.poll(() => rates.locator(".signer").textContent(), SOON).toBe(COMMENT);
-  // Both clients wait for the killed server. Only the first version is too large for the small disk.
+  // Both clients wait for the killed server. Only the first upload is too large for the small disk.
   expect((await upload).stderr).toContain(`aborted by n${FULL}: no_space`);
   expect((await second).stderr).toContain("Upload to");
   expect(complaints).toEqual([]);
   await Promise.all([wide.close(), narrow.close()]);
 });
 
-test("it reads well at both sizes, light and dark, and by keyboard", async () => {
+test("has no layout defects in the wide dark and narrow light views, and supports keyboard navigation", async () => {
   for (const [size, scheme] of [
     [WIDE, "dark"],
     [NARROW, "light"],
@@ -173,7 +175,7 @@ test("it reads well at both sizes, light and dark, and by keyboard", async () =>
   }
 });
 
-test("a page whose server has ended says so, keeps what it showed, and names other servers", async () => {
+test("reports that its server has died, keeps the last data and links to other servers", async () => {
   const page = await open(WIDE, "light", 3);
   await expect.poll(() => textOf(page, "#summary"), SOON).toContain("10 servers");
   await expect.poll(() => page.locator(".rows-servers .row", { hasText: "healthy" }).count(), SOON).toBe(8);
@@ -185,7 +187,7 @@ test("a page whose server has ended says so, keeps what it showed, and names oth
   await page.close();
 });
 
-test("the page is one small file that names what may run in it", () => {
+test("is a single small file with a strict Content Security Policy", () => {
   const text = readFileSync("dist/adapters/page/page.html", "utf8");
   expect(text.length).toBeLessThan(100_000);
   expect(text).toContain("default-src 'none'; script-src 'sha256-");

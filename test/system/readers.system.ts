@@ -1,4 +1,7 @@
-/** Applications in Node and Python read a directory of a real server a thousand times a second, through two hundred versions. */
+/**
+ * Node and Python applications read a real server's directory 1,000 times a second while 200 versions are deployed to
+ * it.
+ */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { build } from "../adapters/built.ts";
 import { readThroughSwaps } from "../readers/swaps.ts";
@@ -13,7 +16,7 @@ beforeAll(async () => {
 });
 afterAll(() => rig.close());
 
-test("no version is read mixed, no file is missing, and each application is told of all versions", {
+test("readers never see mixed versions or missing files, and are notified of every version", {
   timeout: 15 * MINUTES,
 }, async () => {
   const versions = Array.from({ length: 200 }, (_, at) => at + 1);

@@ -1,9 +1,11 @@
 /**
- * A script written for an earlier release sees the same results with this one: exit statuses, stdout, files, and every field of every
- * `--json` object. Fields and objects may be added; none may disappear or change its value or type.
+ * Checks that a script written for an earlier release gets the same results from this one: exit statuses, stdout, files
+ * and every field of every `--json` object. Fields and objects may be added, but none may disappear or change its value
+ * or type.
  *
- * The baseline is a cluster and a client of that release. All servers have `check` and `after` hooks, and another key has signed each
- * version that the script changes. Needs git, the whole history and a package registry.
+ * The baseline is a cluster and a client built from that release. All servers have `check` and `after` hooks, and each
+ * version that the script modifies was signed with a different key. Requires git, the full history and a package
+ * registry.
  */
 import { spawn } from "node:child_process";
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -20,7 +22,10 @@ import { lostFields } from "./rig/lost-fields.ts";
 
 const RELEASES = ["f5469f161d7c914e53be383f436fee202844970f", "4c84d8d2a2362cf01d0ee35d7aa6e7b73efa3860"];
 const PATH = "/site/current";
-/** With two servers a receipt may come directly or through the other server, and in either order. One server gives exact values. */
+/**
+ * Fields that are non-deterministic with two servers, because receipts can arrive in either order, directly or
+ * forwarded.
+ */
 const RACY = [
   "host",
   "hostname",
@@ -34,9 +39,9 @@ const RACY = [
 ];
 const TIMEOUT_MS = 1_800_000;
 
-/** Commands with their exit statuses: on our servers, and against 0.6.12, where null skips the command. */
+/** A command and its expected exit status against our servers and against ciruela 0.6.12. Null skips it for 0.6.12. */
 type Step = readonly [command: string, status: number, statusWithOld: number | null];
-/** Each group starts from a fresh version, or from two where it uses the history. */
+/** Groups of commands. Each group starts from a fresh version, preceded by two older ones if it tests rollback. */
 const SCRIPT: readonly (readonly Step[])[] = [
   [["put-file -s local -f /rates", 0, 0]],
   [["put-file -s local -f /rates --json", 0, 0]],
@@ -72,7 +77,9 @@ const SCRIPT: readonly (readonly Step[])[] = [
 ];
 
 type Outcome = { step: string; status: number | null; output: string | readonly Row[]; files: unknown };
-/** Directories with the programs of each role. `servers` is null for a stand-in of 0.6.12. */
+/**
+ * The program directory to use for the client and for each server. A null `servers` selects a mock of ciruela 0.6.12.
+ */
 type Setup = { readonly mode: string; readonly client: string; readonly servers: readonly string[] | null };
 
 async function startServers(rig: Rig, mode: string, servers: readonly string[]): Promise<void> {
@@ -97,15 +104,18 @@ async function startServers(rig: Rig, mode: string, servers: readonly string[]):
   }
 }
 
-/** Replaces what differs from one cluster to the next. */
+/** Replaces values that vary between runs, such as paths, ports, keys and times, with placeholders. */
 function anonymized(rig: Rig, text: string): string {
-  return text
-    .replaceAll(rig.folder, "DIR")
-    .replace(/DIR\/tmp\/[\w-]+/g, "TMP")
-    .replace(/"n(\d)":/g, (_, server) => `"${rig.addressOf(Number(server))}":`) // keys name a server either way
-    .replaceAll(`:${rig.port}`, ":PORT")
-    .replace(/ssh-ed25519 [\w+/=]+|SHA256:[\w+/=]+/g, "KEY")
-    .replace(/\d{4}-\d\d-\d\dT[\d:.]+Z/g, "TIME");
+  return (
+    text
+      .replaceAll(rig.folder, "DIR")
+      .replace(/DIR\/tmp\/[\w-]+/g, "TMP")
+      // JSON keys may identify a server by either name or address.
+      .replace(/"n(\d)":/g, (_, server) => `"${rig.addressOf(Number(server))}":`)
+      .replaceAll(`:${rig.port}`, ":PORT")
+      .replace(/ssh-ed25519 [\w+/=]+|SHA256:[\w+/=]+/g, "KEY")
+      .replace(/\d{4}-\d\d-\d\dT[\d:.]+Z/g, "TIME")
+  );
 }
 
 async function runScript({ mode, client, servers }: Setup): Promise<readonly Outcome[]> {
@@ -163,7 +173,7 @@ function differences(
 
 beforeAll(build);
 
-describe.each(RELEASES)("release %s", (commit) => {
+describe.each(RELEASES)("compatibility with release %s", (commit) => {
   let released: string;
   const baselines = new Map<string, readonly Outcome[]>();
   beforeAll(async () => {
@@ -180,7 +190,7 @@ describe.each(RELEASES)("release %s", (commit) => {
     ["closed", "current", ["released", "current"]],
     ["closed", "current", ["current", "released"]],
   ])(
-    "%s cluster, %s client, servers %j",
+    "produces the same results in %s mode with a %s client and servers %j",
     async (mode, client, servers) => {
       const programsOf = (role: string): string => (role === "released" ? released : PROGRAMS);
       const key = `${mode} ${servers.length}`;
@@ -195,7 +205,7 @@ describe.each(RELEASES)("release %s", (commit) => {
   );
 
   test(
-    "a server that answers as 0.6.12 does",
+    "produces the same results against a mock of a ciruela 0.6.12 server",
     async () => {
       const run = (client: string) => runScript({ mode: "open", client, servers: null });
       expect(differences(await run(released), await run(PROGRAMS))).toEqual([]);

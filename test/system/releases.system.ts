@@ -1,6 +1,6 @@
 /**
- * Two weeks of a site on five real servers: deploys by a pipeline, of which some go wrong, and an operator with a key of another user. After
- * each step the servers, their history and the page of the cluster say the same.
+ * Simulates two weeks of releases on five real servers: a pipeline deploys versions, some of which fail, and an
+ * operator intervenes with a different key. After each step, the servers, the history and the dashboard must agree.
  */
 import type { ChildProcess } from "node:child_process";
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -16,7 +16,7 @@ import type { Key } from "../rig/servers.ts";
 
 const SERVERS = [1, 2, 3, 4, 5] as const;
 const DEST = "/site/current";
-/** A client has its end so soon after it can know it. */
+/** A client must exit within this time after its release is stopped. */
 const SOON_MS = 5_000;
 
 let rig: Rig;
@@ -45,7 +45,7 @@ function hold(is: boolean): void {
   else rmSync(rig.path("hold"));
 }
 
-/** The pipeline deploys a version, which has such other files. */
+/** Starts a deployment as the pipeline would. `others` lists extra files, which can make a hook fail. */
 function deploying(version: string, others: Record<string, string> = {}, canary = false): ChildProcess {
   const source = plant(rig.path(`build-${version}`), { version, ...others });
   const more = canary ? ["--canary", "1,all"] : [];
@@ -70,10 +70,12 @@ async function pageOf(server: number) {
   return cluster.spreadOf(DEST);
 }
 
-/** Images that all servers have shown. All others were bad, and are never "the version before". */
+/**
+ * Images that were live on all servers. Any other image must be marked as rolled back, so a rollback never selects it.
+ */
 const good = new Set<unknown>();
 
-/** All servers show the version, and say so wherever one looks. */
+/** Checks that every server serves `version`, and that the history and the dashboard agree. */
 async function expectAll(version: string): Promise<void> {
   await until(`all show ${version}`, () => SERVERS.every((server) => shown(server) === version));
   const history = await rig.client(["history", "--json", "-d", DEST, rig.addressOf(3)]);
@@ -91,7 +93,7 @@ async function expectAll(version: string): Promise<void> {
     });
 }
 
-/** A version has come to all servers, and waits there. */
+/** Waits until every server has downloaded all blocks of the pending version. */
 async function comes(): Promise<void> {
   const isComplete = async (server: number): Promise<boolean> => {
     const page = (await rig.page(server, "/downloading/")) as Record<string, Record<string, unknown>>;
@@ -102,34 +104,35 @@ async function comes(): Promise<void> {
   );
 }
 
-test("ten deploys, of which some go wrong", async () => {
+test("servers, history and dashboard agree through a series of deploys, failures and rollbacks", async () => {
   expect(await deploy("one")).toMatchObject({ status: 0 });
   await expectAll("one");
   expect(await deploy("two", {}, true)).toMatchObject({ status: 0 });
   await expectAll("two");
 
-  // The check refuses it, so no server has ever shown it.
+  // The `check` hook rejects this version, so it never goes live on any server.
   const refused = await deploy("three", { broken: "" }, true);
   expect(refused).toMatchObject({ status: 3, stderr: expect.stringContaining("unexpected }") });
   await expectAll("two");
 
-  // The first server has shown it before its command failed.
+  // This version goes live on the canary server, and then its `after` hook fails.
   const failed = await deploy("four", { awkward: "" }, true);
   expect(failed).toMatchObject({ status: 3, stderr: expect.stringContaining("no such unit") });
   await expectAll("two");
 
-  // At night an operator goes back, through any server: to the version before, which is none of these two.
+  // An operator rolls back through another server. The rollback skips both failed versions.
   expect(await operate(4, "rollback")).toMatchObject({ status: 0 });
   await expectAll("one");
   const [newest] = rowsOf(await rig.client(["history", "--json", "-d", DEST, rig.addressOf(2)]));
   expect(newest).toMatchObject({ key_comment: "operator", published_key_comment: "key" });
 
-  // A cancelled job says that the servers go on, and they do.
+  // When the pipeline job is cancelled, the client reports that the upload will continue, and the servers finish it.
   hold(true);
   const job = deploying("five");
   const cancelled = endOf(job);
   await comes();
-  await new Promise((done) => setTimeout(done, 1_500)); // it asks them once a second
+  // Wait for the client to poll the servers, which it does once a second.
+  await new Promise((done) => setTimeout(done, 1_500));
   job.kill("SIGTERM");
   expect((await cancelled).stderr).toMatch(
     /have all blocks of .* continues without this client; to cancel it, run `ciruela release stop/,
@@ -137,7 +140,8 @@ test("ten deploys, of which some go wrong", async () => {
   hold(false);
   await expectAll("five");
 
-  // A canary release is stopped while its first server still looks at the version; the job ends soon, with the reason.
+  // Stop a canary release while the first server's `check` hook is still running. The client must exit promptly with
+  // the reason.
   hold(true);
   const tried = endOf(deploying("six", {}, true));
   await comes();
@@ -158,7 +162,7 @@ test("ten deploys, of which some go wrong", async () => {
     stderr: expect.stringContaining("nothing to stop"),
   });
 
-  // It was right after all, and is released without the machine that has built it.
+  // Retry the stopped release from the servers' own copy, without the machine that built it.
   const again = await operate(2, "release", "retry");
   expect(again, again.stderr).toMatchObject({ status: 0 });
   await expectAll("six");

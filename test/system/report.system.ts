@@ -1,6 +1,7 @@
 /**
- * The page of a shrunk failure, in a real browser: it tells what failed and why, its parts do not overlap, and the
- * simulator in it does what the simulator on Node does. Needs Debian's packages chromium and fonts-dejavu-core.
+ * Opens the simulator's HTML report for a shrunk failure in Chromium. The report must explain the failure and have no
+ * layout defects, and its embedded simulator must produce the same results as on Node. Requires the Debian packages
+ * chromium and fonts-dejavu-core.
  */
 import { execFile } from "node:child_process";
 import { mkdtemp, readFile, rm, stat, writeFile } from "node:fs/promises";
@@ -18,7 +19,8 @@ import { launchChromium } from "./chromium.ts";
 import { look } from "./look.ts";
 
 const SCRIPT = "test/sim/scripts/reported-then-cut.sim";
-const MUTANT = "exchange_not_synced"; // the power cut takes the name of an image that was reported
+/** With this mutant, a power cut undoes the rename of an image that was already confirmed. */
+const MUTANT = "exchange_not_synced";
 const PAGE_BYTES_MAX = 5_000_000;
 const SCREENSHOT = "docs/dev/sim-report.png";
 const SCREENSHOT_BYTES_MAX = 300_000;
@@ -37,7 +39,7 @@ let browser: Browser;
 
 type Output = { readonly out: string; readonly code: number };
 
-/** The simulator as a person starts it. */
+/** Runs the simulator from its command line. */
 function sim(...words: readonly string[]): Promise<Output> {
   return new Promise((done) => {
     execFile("npx", ["tsx", "sim/main.ts", ...words], { maxBuffer: 1e8 }, (error, out) => {
@@ -46,7 +48,7 @@ function sim(...words: readonly string[]): Promise<Output> {
   });
 }
 
-/** The page, opened as a file; what it complains of is kept. */
+/** Opens a report from disk, and collects its console messages, errors and network requests. */
 async function opened(size: (typeof SIZES)[number], scheme: "light" | "dark" = "light", of = file) {
   const complaints: string[] = [];
   const page = await browser.newPage({ viewport: size, colorScheme: scheme });
@@ -63,7 +65,7 @@ async function opened(size: (typeof SIZES)[number], scheme: "light" | "dark" = "
 const shown = async (page: Page, selector: string): Promise<string> =>
   (await page.textContent(selector)) ?? "";
 
-/** Waits for the run that the page makes by itself, or that was asked for. */
+/** Waits until the in-browser simulation has finished with the given digest. */
 async function ran(page: Page, digest: string): Promise<void> {
   await expect.poll(() => shown(page, "#digest-here"), { timeout: RUN_MS_MAX }).toBe(digest);
 }
@@ -82,14 +84,14 @@ afterAll(async () => {
   await rm(folder, { recursive: true, force: true });
 });
 
-test("the page is one small file", async () => {
+test("is a single small file that references no external URL", async () => {
   expect((await stat(file)).size).toBeLessThan(PAGE_BYTES_MAX);
-  // The name of SVG is an address, and none that anybody asks.
+  // Ignore the SVG namespace, which looks like a URL but is never fetched.
   const text = (await readFile(file, "utf8")).replaceAll("http://www.w3.org/2000/svg", "");
   expect(/https?:/.test(text)).toBe(false);
 });
 
-test("it opens at once", async () => {
+test("loads within two seconds", async () => {
   const times: number[] = [];
   while (times.length < OPENINGS) {
     const began = performance.now();
@@ -97,10 +99,11 @@ test("it opens at once", async () => {
     times.push(performance.now() - began);
     await page.close();
   }
-  expect(Math.min(...times)).toBeLessThan(OPENS_WITHIN_MS); // others may keep the processors busy
+  // Use the fastest load, because other processes may be competing for the CPU.
+  expect(Math.min(...times)).toBeLessThan(OPENS_WITHIN_MS);
 });
 
-test("it names the failing event, the oracle and the cause, and says that a bug is planted", async () => {
+test("shows the failing event, the oracle, the cause and the active mutant", async () => {
   const { page, complaints } = await opened(SIZES[0]);
   expect(await shown(page, "#oracle")).toBe("acked_lost");
   expect(await shown(page, "#detail")).toMatch(
@@ -118,7 +121,7 @@ test("it names the failing event, the oracle and the cause, and says that a bug 
   await page.close();
 });
 
-test("the browser computes the same digest as Node, also of a script that was changed", async () => {
+test("the browser computes the same digest as Node for the original and for an edited script", async () => {
   const { page, complaints } = await opened(SIZES[0]);
   const first = await shown(page, "#digest-node");
   await ran(page, first);
@@ -137,7 +140,7 @@ test("the browser computes the same digest as Node, also of a script that was ch
   expect(digest).not.toBe(first);
   await page.click("text=Run in the browser");
   await ran(page, digest);
-  // A killed process loses no name: with this line the promise is kept.
+  // The edited script only kills the process, which loses no unsynced rename, so the invariant holds.
   expect(node.code).toBe(0);
   expect(await shown(page, ".verdict")).toContain("Passed");
 
@@ -153,7 +156,7 @@ test("the browser computes the same digest as Node, also of a script that was ch
   await page.close();
 });
 
-test("what a script says is text in the page, and never markup", async () => {
+test("escapes HTML markup that appears in a script", async () => {
   const { page, complaints } = await opened(SIZES[0]);
   await page.click("#tab-script");
   const script = await page.inputValue("#script");
@@ -168,7 +171,7 @@ test("what a script says is text in the page, and never markup", async () => {
   await page.close();
 });
 
-test("the scrubber moves by keys, and everything follows it", async () => {
+test("moves through the timeline with the keyboard and updates every panel", async () => {
   const { page, complaints } = await opened(SIZES[0]);
   const moment = (): Promise<string> => shown(page, ".moment h2");
   const before = await moment();
@@ -182,24 +185,24 @@ test("the scrubber moves by keys, and everything follows it", async () => {
   await page.click("text=Go to the failure");
   await expect.poll(moment).toBe(before);
 
-  // At the failing event the name of the image is not durable yet.
+  // At the failing event, the image's directory entry is not yet durable.
   await page.click("#tab-disk");
   await page.selectOption("#disk-host", "n1");
   const line = page.locator("#panel-disk li", { hasText: "/srv/site/v1/" }).first();
   await expect.poll(() => line.textContent()).toContain("name volatile");
-  // What is different is different from the moment that was chosen before.
+  // The state panel shows changes relative to the previously selected event.
   await page.click("#tab-state");
   await expect.poll(() => page.locator("#panel-state .changed tr").count()).toBeGreaterThan(0);
   expect(await shown(page, "#panel-state h3")).toMatch(/previously selected event, 2\b/);
   await page.click("#tab-blocks");
   await expect.poll(() => page.locator("#panel-blocks .way").allTextContents()).toContain("c3 \u2192 n2");
 
-  // The diagram by keys: a row up is an earlier moment.
+  // In the sequence diagram, the up arrow key selects an earlier event.
   await page.focus(".scroll");
   await page.keyboard.press("ArrowUp");
   await expect.poll(moment).not.toBe(before);
   await expect.poll(() => page.locator(".row.current").count()).toBe(1);
-  // Hosts that are asked for are the only ones with a lane.
+  // The host filter hides the lanes of all other hosts.
   await page.fill("#hosts", "n1 c*");
   await expect.poll(() => page.locator(".lane-host").allTextContents()).toEqual(["n1", "c3"]);
   expect(complaints).toEqual([]);
@@ -208,14 +211,14 @@ test("the scrubber moves by keys, and everything follows it", async () => {
 
 for (const size of SIZES) {
   for (const scheme of ["light", "dark"] as const) {
-    test(`at ${size.width} x ${size.height}, ${scheme}: nothing overlaps, all text has 12 px`, async () => {
+    test(`has no overlaps and no text below 12 px at ${size.width} x ${size.height} in ${scheme} mode`, async () => {
       const { page, complaints } = await opened(size, scheme);
       await ran(page, await shown(page, "#digest-node"));
       for (const tab of TABS) {
         await page.click(`#tab-${tab}`);
         for (const level of ["story", "messages", "all"]) {
           await page.selectOption("#level", level);
-          await page.waitForTimeout(50); // a frame in which it is drawn
+          await page.waitForTimeout(50); // Wait for the browser to render a frame.
           const { boxes, ...wrong } = await look(page);
           expect(boxes).toBeGreaterThan(30);
           expect(wrong).toEqual({ overlaps: [], small: [], outside: [] });
@@ -227,17 +230,17 @@ for (const size of SIZES) {
   }
 }
 
-test("text over text and letters too small would be seen", async () => {
+test("the layout check detects overlapping text and fonts that are too small", async () => {
   const { page } = await opened(SIZES[0]);
   await page.evaluate(`document.querySelector("#detail").style.marginBottom = "-16px"`);
   await page.evaluate(`document.querySelector(".moment h2").style.fontSize = "11px"`);
-  // The page may still be writing what is to overlap.
+  // Poll, because the page may still be rendering the text that should overlap.
   await expect.poll(async () => (await look(page)).overlaps.length).toBeGreaterThan(0);
   expect((await look(page)).small.length).toBe(1);
   await page.close();
 });
 
-test("what the page of a long run does not carry is computed when a host is looked at", async () => {
+test("recomputes a host's state on demand when the report does not embed it", async () => {
   const text =
     "seed 3\ncluster 2 levels=1 append=no disk=weak\nat 500ms upload c1 /site/current #7 files=3 to n1\n";
   const parsed = parseScript(text);
@@ -256,7 +259,7 @@ test("what the page of a long run does not carry is computed when a host is look
   await page.close();
 });
 
-test("a picture of it is in the documentation", async () => {
+test("saves a screenshot of the report for the documentation", async () => {
   const { page } = await opened(SIZES[0]);
   await ran(page, await shown(page, "#digest-node"));
   await page.screenshot({ path: SCREENSHOT });

@@ -1,4 +1,4 @@
-/** Ten real servers that have kept a version of 1 GB return to it, while the traffic of the machine is counted. */
+/** Rolls ten real servers back to a retained 1 GB version, and measures the network traffic that this causes. */
 import { randomFillSync } from "node:crypto";
 import { appendFileSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -10,7 +10,7 @@ const SERVERS = Array.from({ length: 10 }, (_, at) => at + 1);
 const DEST = "/site/current";
 const FILES = 16;
 const PART = 64 * 1024 * 1024;
-const TRAFFIC_MAX = 1_000_000; // the bytes of all servers and of the client
+const TRAFFIC_MAX = 1_000_000; // Limit in bytes for the combined traffic of all servers and the client.
 
 let rig: Rig;
 beforeAll(async () => {
@@ -24,7 +24,7 @@ beforeAll(async () => {
 }, 120_000);
 afterAll(() => rig.close());
 
-/** What has gone over the loopback interface, by all programs of this machine. */
+/** Returns the total bytes that all processes on this machine have sent over the loopback interface. */
 function traffic(): number {
   const line = readFileSync("/proc/net/dev", "utf8")
     .split("\n")
@@ -35,7 +35,7 @@ function traffic(): number {
 const label = (server: number): string =>
   readFileSync(join(rig.rootOf(server), "current", "version"), "utf8");
 
-test("all ten return to the version before, without its bytes", async () => {
+test("rolls back ten servers to the previous version without transferring its content again", async () => {
   const source = rig.path("source");
   mkdirSync(source, { recursive: true });
   const block = Buffer.alloc(PART);

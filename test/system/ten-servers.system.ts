@@ -1,6 +1,6 @@
 /**
- * Ten real servers whose operator has nginx look at each version: a broken one is refused by all of them, and one that only fails in
- * use costs one server some seconds.
+ * Tests hooks on ten real servers that validate each version with nginx. Every server must reject a broken version. A
+ * version that fails only after going live must affect just the canary server, and only for a few seconds.
  */
 import { mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -43,7 +43,7 @@ function upload(files: Record<string, string>, ...more: readonly string[]) {
   return rig.sync("--replace", `${plant(source, files)}:${DEST}`, "--json", ...more, rig.addressOf(1));
 }
 
-test("all ten refuse what nginx or the guard refuses, and say why", async () => {
+test("all ten servers reject a version that fails the check hook, and report the hook's output", async () => {
   const first = await upload({ page: page("one"), "nginx.conf": GOOD });
   expect(first, first.stdout).toMatchObject({ status: 0 });
   for (const [files, why] of [
@@ -61,7 +61,7 @@ test("all ten refuse what nginx or the guard refuses, and say why", async () => 
   }
 }, 120_000);
 
-test("a failing canary leaves nine servers as they were, and the tenth is back within seconds", async () => {
+test("a failed canary is rolled back and never reaches the other nine servers", async () => {
   const seen = new Set<number>();
   const watch = setInterval(() => {
     for (const server of SERVERS) if (here(server) !== page("one")) seen.add(server);

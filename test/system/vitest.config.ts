@@ -1,10 +1,14 @@
 import { defineConfig } from "vitest/config";
 
-// Each program of a test would read them at its start, which takes longer than the rest of it; only npm speaks TLS here.
+// Unset NODE_EXTRA_CA_CERTS, because loading the certificates dominates each child process's start-up. Only npm needs
+// them.
 process.env["NPM_EXTRA_CA_CERTS"] = process.env["NODE_EXTRA_CA_CERTS"] ?? "";
 delete process.env["NODE_EXTRA_CA_CERTS"];
 
-/** What takes longer, or needs more than Node: each file says which package of Debian, and fails without it. */
+/**
+ * System tests are slow or need more than Node. Each file lists the Debian packages that it requires, and fails without
+ * them.
+ */
 export default defineConfig({
   test: {
     include: ["test/system/**/*.system.ts", "test/hostile/*.system.ts"],

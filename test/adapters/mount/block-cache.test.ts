@@ -1,4 +1,4 @@
-/** Blocks on the disk of a machine that mounts directories: several processes at once, and disks that fail. */
+/** Tests the on-disk block cache of mounts: sharing between processes, corruption, and the size limit. */
 import { randomBytes } from "node:crypto";
 import { mkdtempSync, readdirSync, rmSync, statSync, truncateSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -19,7 +19,7 @@ afterAll(() => {
   for (const folder of folders) rmSync(folder, { recursive: true, force: true });
 });
 
-/** Blocks and their hashes, as an index has them. */
+/** Returns random blocks and their hashes, concatenated as in an index. */
 function drawn(count: number, bytes = 32_768): { blocks: readonly Uint8Array[]; hashes: Uint8Array } {
   const blocks = Array.from({ length: count }, () => new Uint8Array(randomBytes(bytes)));
   const hashes = new Uint8Array(count * 32);
@@ -53,7 +53,7 @@ async function filled(count: number): Promise<ReturnType<typeof drawn>> {
   return all;
 }
 
-test("a later process has what an earlier one has put, of any length", async () => {
+test("returns blocks of any length that an earlier process stored", async () => {
   const { blocks, hashes } = await filled(40);
   const small = drawn(3, 5);
   const cache = await opened();
@@ -68,7 +68,7 @@ test("a later process has what an earlier one has put, of any length", async () 
   expect(statSync(join(parent, "ciruela", "blocks")).mode & 0o777).toBe(0o700);
 });
 
-test("two processes at once see the blocks of each other", async () => {
+test("two concurrent processes see each other's blocks", async () => {
   const { blocks, hashes } = drawn(2);
   const [one, two] = [await opened(), await opened()];
   one.put(hashes, 0, blocks[0] ?? new Uint8Array());
@@ -81,7 +81,7 @@ test("two processes at once see the blocks of each other", async () => {
   await two.close();
 });
 
-test("what the disk has changed or lost is no block, and the others are there", async () => {
+test("treats corrupted or missing blocks as cache misses, and still returns intact ones", async () => {
   const { blocks, hashes } = await filled(3);
   const [data = ""] = files(".data");
   const [list = ""] = files(".list");
@@ -104,7 +104,7 @@ test("what the disk has changed or lost is no block, and the others are there", 
   await later.close();
 });
 
-test("all files together keep to the bound, and those that were used last stay", async () => {
+test("stays within the size limit, and keeps the most recently used blocks", async () => {
   const bound = 8 * MIB;
   let last = drawn(1);
   for (let round = 0; round < 12; round++) {
@@ -120,7 +120,7 @@ test("all files together keep to the bound, and those that were used last stay",
   await cache.close();
 });
 
-test("without a folder that can be made there is no cache", async () => {
+test("returns no cache when the cache directory cannot be created", async () => {
   writeFileSync(join(parent, "ciruela"), "a file");
   expect(await openBlockCache(MIB, join(parent, "ciruela"))).toBeNull();
 });

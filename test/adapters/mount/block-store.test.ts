@@ -1,4 +1,4 @@
-/** Blocks of a version while servers come and go. */
+/** Tests how block reads of a mount fail and recover when servers deny access or are unreachable. */
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { createBlockStore } from "../../../adapters/mount/block-store.ts";
 import { accepted, refused } from "../../../kernel/result.ts";
@@ -7,7 +7,7 @@ import { madeVersion } from "./made-version.ts";
 beforeEach(() => void vi.useFakeTimers());
 afterEach(() => void vi.useRealTimers());
 
-test("a read fails for the user's keys: soon if all servers refuse them, else at its deadline", async () => {
+test("fails a read with EACCES quickly if all servers deny access, and at the deadline if only some do", async () => {
   const { index } = madeVersion({ a: { bytes: "a" }, b: { bytes: "b" } }, 0);
   let refusing: "some" | "all" = "some";
   const store = createBlockStore(
@@ -27,7 +27,7 @@ test("a read fails for the user's keys: soon if all servers refuse them, else at
   expect(errors).toMatchObject([{ errno: "EACCES" }, { errno: "EACCES" }]);
 });
 
-test("after a deadline without any server further reads fail soon, until one gives a block again", async () => {
+test("fails reads quickly after a timeout, until a server returns a block again", async () => {
   const { index } = madeVersion({ a: { bytes: "a" }, b: { bytes: "b" }, c: { bytes: "c" } }, 0);
   const asked: number[] = [];
   const store = createBlockStore(index, null, (first) => void asked.push(first));
@@ -42,7 +42,7 @@ test("after a deadline without any server further reads fail soon, until one giv
   const second = how(1);
   await vi.advanceTimersByTimeAsync(2_000);
   expect(await second).toMatchObject({ errno: "ETIMEDOUT" });
-  expect(asked).toEqual([0, 1]); // a server that is back is asked all the same
+  expect(asked).toEqual([0, 1]); // the block is still requested, in case a server is back
 
   store.take(1, accepted(Uint8Array.of(1)));
   const third = how(2);

@@ -1,6 +1,7 @@
 /**
- * Any files of a mount, with bytes of the version, of this machine and of nowhere: the tree that is uploaded has the hashes of
- * what the user sees, and servers get each block that they lack.
+ * Property test for the tree that a mount uploads. Random files mix bytes of the mounted version, local writes and
+ * holes. The index must hash the content that the user sees, and the client must be able to supply every block that the
+ * servers are missing.
  */
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -42,7 +43,7 @@ function hashOf(bytes: Uint8Array): Uint8Array {
   return hash;
 }
 
-/** In the order of their names. */
+/** Builds an index. `files` must be sorted by name. */
 function indexOf(files: Files): IndexBody {
   const builder = createBuilder("blake2b/256", BLOCK);
   addDirectory(builder, root);
@@ -63,7 +64,7 @@ const OLD: Files = new Map([
   ["c", bytes(3, 5)],
 ]);
 
-/** A file of the draft: `cuts` are the ends of its local pieces, in any order. */
+/** A random draft file. `cuts` holds the unsorted boundaries of its locally written ranges. */
 const anyFile = fc.record({
   size: fc.nat(120),
   base: fc.option(fc.record({ file: fc.constantFrom("a", "b", "c"), size: fc.nat(120) })),
@@ -71,7 +72,7 @@ const anyFile = fc.record({
 });
 type DrawnFile = typeof anyFile extends fc.Arbitrary<infer T> ? T : never;
 
-/** The entry of the draft, and what the user sees. */
+/** Returns the draft entry for a random file, and the content that the user should see. */
 function made(name: string, { size, base, cuts }: DrawnFile, index: IndexBody, changes: string) {
   const data = bytes(name.charCodeAt(0), size);
   const seen = new Uint8Array(size);
@@ -115,7 +116,7 @@ function versionOf(index: IndexBody): Version {
   };
 }
 
-/** What a server gets for a block of a run. */
+/** Reads one block of a range through the same path that serves a server's request. */
 async function given(
   version: Version,
   changes: string,
@@ -143,7 +144,7 @@ async function given(
   return result.value.bytes;
 }
 
-test("the tree has the hashes of what the user sees, and each new block is given to servers", async () => {
+test("hashes the visible content of every file, and can supply every new block to the servers", async () => {
   const index = indexOf(OLD);
   const version = versionOf(index);
   const counts = { local: 0, moved: 0, same: 0 };
@@ -167,7 +168,7 @@ test("the tree has the hashes of what the user sees, and each new block is given
       const there = new Set<string>();
       let end = 0;
       for (const run of runs) {
-        expect(run.block, "runs are sorted, and apart from each other").toBeGreaterThanOrEqual(end);
+        expect(run.block, "block ranges are sorted and do not overlap").toBeGreaterThanOrEqual(end);
         end = run.block + run.count;
         for (let at = 0; at < run.count; at++) {
           const { length } = placeOfBlock(wanted, run.block + at);
@@ -185,7 +186,10 @@ test("the tree has the hashes of what the user sees, and each new block is given
           { length: firstBlockOf(index, before + 1) - firstBlockOf(index, before) },
           (_, at) => hashOfBlock(index, firstBlockOf(index, before) + at),
         );
-        expect(before, "servers look at the same path").toBeGreaterThan(0);
+        expect(
+          before,
+          "a block that the client does not supply is in the old file at the same path",
+        ).toBeGreaterThan(0);
         expect(blocks).toContain(hash);
         counts.same += 1;
       }

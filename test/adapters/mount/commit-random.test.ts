@@ -1,7 +1,10 @@
 /**
- * Drawn changes of two mounts and of others meet on the servers of a cluster, and commits end at any moment: by a kill, a full disk or a
- * lost network. No text that arrived is taken back by an author without a look at it, no text is lost that was written, and each
- * mount can go on.
+ * Randomised test of committing a mount's changes. Two mounts and a third client make random edits to one path, and
+ * commits are interrupted at arbitrary points by a kill, a full disk or a network failure. The invariants are:
+ *
+ * - No upload overwrites content that its author has not seen.
+ * - No successful write is lost.
+ * - Every mount can still commit afterwards.
  */
 import { existsSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -12,7 +15,7 @@ import { ErrnoError } from "../../../adapters/disk/libc.ts";
 import type { Ino } from "../../../adapters/mount/file-system.ts";
 import { Cluster, type Fault, type Files, Lineage, Mount, type Planted } from "./commit-world.ts";
 
-const MEMORY = "/dev/shm"; // where a sync takes no time
+const MEMORY = "/dev/shm"; // tmpfs, so that fsync is instant
 const top = mkdtempSync(join(existsSync(MEMORY) ? MEMORY : tmpdir(), "ciruela-commits-"));
 process.env["XDG_STATE_HOME"] = top;
 afterAll(() => rmSync(top, { recursive: true, force: true }));
@@ -43,14 +46,14 @@ const action = fc.oneof(
 type Action = typeof action extends fc.Arbitrary<infer T> ? T : never;
 
 type Open = { readonly name: string; readonly ino: Ino };
-/** Null: the file was removed, by an author with a view of `over`. */
+/** A local edit. `text` is null for a deletion, and `over` is the content that the author saw before the edit. */
 type Edit = { readonly text: string | null; readonly over: string | null };
 
 class Story {
   readonly lineage = new Lineage();
   readonly cluster = new Cluster();
   readonly mounts: readonly Mount[];
-  /** Changes that were not uploaded, or not for sure. */
+  /** Edits of each mount that are not known to have been uploaded. */
   readonly edits: readonly Map<string, Edit>[] = [new Map(), new Map()];
   readonly open: (Open | null)[] = [null, null];
 
@@ -93,7 +96,7 @@ class Story {
         const over = mounted.read(action.name);
         if (over === null) return;
         mounted.removeFile(action.name);
-        // What is written to a file without a name may go.
+        // Writes to an unlinked file may be lost, so stop using its handle.
         if (this.open[action.mount]?.name === action.name) this.open[action.mount] = null;
         edits.set(action.name, { text: null, over });
         return;
@@ -117,7 +120,7 @@ class Story {
           expect(error).toEqual(new ErrnoError("ESTALE"));
           return;
         }
-        expect(mounted.read(open.name), "a write that has succeeded is in the file").toBe(text);
+        expect(mounted.read(open.name), "a successful write is visible in the file").toBe(text);
         edits.set(open.name, { text, over });
         return;
       }
@@ -132,15 +135,15 @@ class Story {
     const before = this.cluster.files;
     const versions = this.cluster.history.length;
     const end = await mounted.commit(redo, broken);
-    if (end === "faulted") this.open[nth] = null; // the process of the mount may be another one
+    if (end === "faulted") this.open[nth] = null; // the mount process may have restarted
     if (this.cluster.history.length > versions) this.checkStep(before, this.cluster.files, edits);
     if (end === "conflict") {
-      // Another author has to have changed a file without a look at this one's text.
+      // A conflict is genuine only if another author changed a file without seeing this mount's edit.
       const isReal = [...edits].some(([name, { text, over }]) => {
         const there = this.cluster.files.get(name) ?? null;
         return there !== text && !(there !== null && this.lineage.hasSeen(text ?? over, there));
       });
-      expect(isReal, `a mount fights with itself: ${mounted.said.join()}`).toBe(true);
+      expect(isReal, `a mount conflicts with its own upload: ${mounted.said.join()}`).toBe(true);
       mounted.discard();
       edits.clear();
     }
@@ -148,23 +151,24 @@ class Story {
     const { files } = this.cluster;
     for (const [name, { text }] of edits) {
       const there = files.get(name) ?? null;
-      // Others may have gone on from a text that arrived before its command was killed.
+      // If a killed commit reached the servers, other authors may already have edited its content further.
       const isThere =
         there === text || (text !== null && there !== null && this.lineage.hasSeen(there, text));
       const isRemoved = text !== null && there === null && this.wasThere(name, text);
       const isNewer = text === null && there !== null;
-      expect(isThere || isRemoved || isNewer, `${name}: ${text} was written, and ${there} is there`).toBe(
-        true,
-      );
+      expect(
+        isThere || isRemoved || isNewer,
+        `${name}: ${text} was written, but the servers have ${there}`,
+      ).toBe(true);
     }
     edits.clear();
-    if (end === "unchanged") return; // it goes on with its version
+    if (end === "unchanged") return; // the mount stays on its current version
     expect(Object.fromEntries(mounted.names().map((each) => [each, mounted.read(each)]))).toEqual(
       Object.fromEntries(files),
     );
   }
 
-  /** Of a file that was removed: its last text on the servers, up to a version. */
+  /** Returns the last content that a deleted file had on the servers, up to the version `image`. */
   lastOf(name: string, image = this.cluster.image): string | null {
     const seen = this.cluster.history.slice(0, this.cluster.history.lastIndexOf(image) + 1);
     const texts = seen.map((each) => this.cluster.stored(each).files.get(name));
@@ -175,13 +179,13 @@ class Story {
     return this.cluster.history.some((image) => this.cluster.stored(image).files.get(name) === text);
   }
 
-  /** An upload replaces only what its author has seen. */
+  /** Checks that an upload overwrites only content that its author has seen. */
   checkStep(before: Files, after: Files, edits: ReadonlyMap<string, Edit>): void {
     for (const [name, was] of before) {
       const is = after.get(name) ?? null;
       if (is === was) continue;
       const seen = is ?? edits.get(name)?.over ?? null;
-      expect(this.lineage.hasSeen(seen, was), `${name}: ${was} was taken back by ${is}`).toBe(true);
+      expect(this.lineage.hasSeen(seen, was), `${name}: ${was} was overwritten unseen by ${is}`).toBe(true);
     }
   }
 
@@ -207,12 +211,12 @@ async function tell(actions: readonly Action[], planted: Planted): Promise<void>
   }
 }
 
-/** Other stories than those of each run: TREE_RUNS=5000. */
+/** Set TREE_RUNS=5000 to run that many unseeded scenarios instead of the fixed set. */
 const MORE = process.env["TREE_RUNS"];
 const RUNS = MORE === undefined ? { seed: 46, numRuns: 200 } : { numRuns: Number(MORE) };
 const stories = fc.array(action, { minLength: 4, maxLength: 25 });
 
-test("nothing that arrived is taken back, nothing that was written is lost, and each mount can go on", async () => {
+test("interrupted commits never overwrite unseen content, lose a write or leave a mount stuck", async () => {
   await fc.assert(
     fc.asyncProperty(stories, (actions) => tell(actions, null)),
     RUNS,
@@ -220,7 +224,7 @@ test("nothing that arrived is taken back, nothing that was written is lost, and 
 }, 3_600_000);
 
 test.each<NonNullable<Planted>>(["kept_text", "forgotten_upload", "lost_write"])(
-  "the same stories find a fault that was planted again: %s",
+  "the random scenarios detect the reintroduced bug %s",
   async (planted) => {
     const found = await fc.check(
       fc.asyncProperty(stories, (actions) => tell(actions, planted)),

@@ -1,6 +1,8 @@
 /**
- * Two mounts and the servers of a cluster, in one process: real trees, folders and commits, over servers in memory. A moment is everything
- * that a commit writes or asks for; a fault ends it there.
+ * In-process harness for mount commits: real trees, state directories and commit code, running against an in-memory
+ * cluster.
+ *
+ * Every disk write and server request of a commit is a numbered fault point, at which a test can inject a `Fault`.
  */
 import { mkdirSync } from "node:fs";
 import { createSourceStorage } from "../../../adapters/cli/steps/source-storage.ts";
@@ -29,43 +31,43 @@ import { firstBlockOf, hashOfBlock, kindOf, pathOf, sizeOf } from "../../../kern
 import { type ByteString, toHex } from "../../../kernel/text.ts";
 import { FEATURES } from "../../../kernel/features/feature.ts";
 
-/** Texts by the names of their files: all are in the root, and equally long. */
+/** File contents by name. All files are in the root directory and have the same length. */
 export type Files = ReadonlyMap<string, string>;
 
 const PATH = "/site/current" as VPath;
 const TEXT_BYTES = 12;
-/** By the servers, with the present one. */
+/** Number of versions that the servers retain, including the current one. */
 const VERSIONS_KEPT = 3;
 const SIGNED_MS = 1_700_000_000_000;
 const blake2b = await createBlake2b();
 
 export type Fault = {
-  /** The moment at which it happens, counted from the beginning of the commit. */
+  /** Number of the fault point to fail at, counted from the start of the commit. */
   readonly at: number;
-  /** `kill`: of the command. `crash`: of the mount's process, too. */
+  /** `kill` ends the commit command. `crash` also ends the mount process. */
   readonly kind: "kill" | "crash" | "full" | "offline";
 };
-/** Faults that were in an earlier release: the test has to find each. */
+/** Bugs that can be reintroduced to prove that the test detects them. */
 export type Planted = "kept_text" | "forgotten_upload" | "lost_write" | null;
 
-/** Not an `Error`: the command handles those. */
+/** Thrown to simulate a kill. It does not extend `Error`, because the commit code handles those. */
 class Killed {
   readonly isKilled = true;
 }
 
-/** Each text once, with the one that its author saw before. */
+/** Generates unique file contents, and records for each one the content that its author edited. */
 export class Lineage {
-  readonly #before = new Map<string, string | null>();
+  readonly #parents = new Map<string, string | null>();
 
   write(before: string | null): string {
-    const text = String(this.#before.size).padStart(TEXT_BYTES - 1, "0") + "\n";
-    this.#before.set(text, before);
+    const text = String(this.#parents.size).padStart(TEXT_BYTES - 1, "0") + "\n";
+    this.#parents.set(text, before);
     return text;
   }
 
-  /** Whether the author of `text` has seen `other`, or an author before. */
+  /** Returns true if `other` is `text` or one of its ancestors. */
   hasSeen(text: string | null, other: string): boolean {
-    for (let at: string | null = text; at !== null; at = this.#before.get(at) ?? null)
+    for (let at: string | null = text; at !== null; at = this.#parents.get(at) ?? null)
       if (at === other) return true;
     return false;
   }
@@ -76,7 +78,7 @@ type Stored = { readonly files: Files; readonly version: Version };
 export class Cluster {
   readonly #versions = new Map<ImageId, Stored>();
   readonly #texts = new Map<string, string>();
-  /** Versions as they were there, the present one last. */
+  /** All published versions in order. The last one is the current version. */
   readonly history: ImageId[] = [];
 
   get image(): ImageId {
@@ -104,7 +106,7 @@ export class Cluster {
     await this.take(build(builder));
   }
 
-  /** Whether it has the bytes of a block, or learns them. */
+  /** Returns true if the cluster has the block. Stores the block first if `text` is given. */
   has(hash: string, text?: string): boolean {
     if (text !== undefined) this.#texts.set(hash, text);
     return this.#texts.has(hash);
@@ -116,7 +118,7 @@ export class Cluster {
     for (let entry = 0; entry < index.entryCount; entry++) {
       if (kindOf(index, entry) === KIND_DIRECTORY) continue;
       const bytes = this.#texts.get(hashOfBlock(index, firstBlockOf(index, entry)));
-      if (bytes?.length !== sizeOf(index, entry)) throw new Error("the servers lack a block");
+      if (bytes?.length !== sizeOf(index, entry)) throw new Error("the servers are missing a block");
       files.set(pathOf(index, entry).slice(1), bytes);
     }
     this.#versions.set(index.image, { files, version: this.#versionOf(index, text) });
@@ -150,39 +152,39 @@ export class Cluster {
 
 export class Mount {
   readonly #cluster: Cluster;
-  readonly #folder: MountFolder;
-  readonly #planted: Planted;
+  readonly #stateDirectory: MountFolder;
+  readonly #mutant: Planted;
   #tree!: Tree;
   #version!: Version;
-  /** What the system has of each file that a program has read: by its number. */
-  #pages = new Map<Ino, string>();
+  /** Simulated page cache: the content of each file that has been read, by inode number. */
+  #pageCache = new Map<Ino, string>();
   #known = new Map<string, Ino>();
   #fault: Fault | null = null;
-  #moment = 0;
-  /** The mount's process does that, and a kill then is one of it. */
+  #faultPointCount = 0;
+  /** True while the mount switches to the uploaded version. A kill in that phase hits the mount process. */
   #isSettling = false;
   readonly said: string[] = [];
 
   constructor(cluster: Cluster, directory: string, planted: Planted) {
     this.#cluster = cluster;
-    this.#planted = planted;
-    this.#folder = folderOf(directory) as MountFolder;
-    mkdirSync(this.#folder.path, { recursive: true });
+    this.#mutant = planted;
+    this.#stateDirectory = folderOf(directory) as MountFolder;
+    mkdirSync(this.#stateDirectory.path, { recursive: true });
   }
 
-  /** Begins, or begins again with what another process has left. */
+  /** Starts the mount, resuming from the state directory if an earlier process left one. */
   async begin(): Promise<void> {
-    const found = this.#folder.read();
+    const found = this.#stateDirectory.read();
     const image = found?.record.image ?? this.#cluster.image;
     this.#version = this.#cluster.stored(image).version;
-    if (found === null) this.#noteOf(this.#version)();
+    if (found === null) this.#prepareRecord(this.#version)();
     const times = new BigInt64Array(this.#version.index.entryCount);
-    this.#tree = createTree({ version: this.#version, times, changes: this.#folder.changes });
-    this.#pages = new Map();
+    this.#tree = createTree({ version: this.#version, times, changes: this.#stateDirectory.changes });
+    this.#pageCache = new Map();
     this.#known = new Map();
   }
 
-  /** The version that it shows. */
+  /** The image that is currently mounted. */
   get image(): ImageId {
     return this.#version.index.image;
   }
@@ -193,7 +195,7 @@ export class Mount {
 
   remove(): void {
     this.end();
-    this.#folder.remove();
+    this.#stateDirectory.remove();
   }
 
   names(): readonly string[] {
@@ -212,19 +214,19 @@ export class Mount {
     }
   }
 
-  /** As a program reads it: from the pages of the system, if there are some. */
+  /** Reads a file as an application would, from the simulated page cache if possible. */
   read(name: string): string | null {
     const ino = this.inoOf(name);
     return ino === null ? null : this.readOpen(ino);
   }
 
   readOpen(ino: Ino): string {
-    const known = this.#pages.get(ino);
+    const known = this.#pageCache.get(ino);
     if (known !== undefined) return known;
     const pieces = this.#tree.read(ino, 0, 100);
-    if (pieces instanceof Promise) throw new Error("versions in memory answer at once");
+    if (pieces instanceof Promise) throw new Error("in-memory versions are read synchronously");
     const text = Buffer.concat(pieces).toString();
-    this.#pages.set(ino, text);
+    this.#pageCache.set(ino, text);
     return text;
   }
 
@@ -233,14 +235,14 @@ export class Mount {
     this.writeOpen(ino, text);
   }
 
-  /** Throws an `ErrnoError` when the program is told that it has failed. */
+  /** Writes through an open handle. Throws an `ErrnoError` if the application would see an error. */
   writeOpen(ino: Ino, text: string): void {
     try {
       this.#changes.write(ino, 0, Buffer.from(text));
     } catch (error) {
-      if (this.#planted !== "lost_write") throw error;
+      if (this.#mutant !== "lost_write") throw error;
     }
-    this.#pages.set(ino, text);
+    this.#pageCache.set(ino, text);
   }
 
   removeFile(name: string): void {
@@ -249,25 +251,27 @@ export class Mount {
 
   get #changes(): NonNullable<Tree["changes"]> {
     const { changes } = this.#tree;
-    if (changes === null) throw new Error("it is writable");
+    if (changes === null) throw new Error("the tree must be writable");
     return changes;
   }
 
   discard(): void {
     const { version } = this.#cluster.stored(this.#cluster.image);
-    const note = this.#noteOf(version);
+    const note = this.#prepareRecord(version);
     this.#tree.discard({ version, times: new BigInt64Array(version.index.entryCount) });
     this.#version = version;
     note();
-    this.#folder.sent.clear();
+    this.#stateDirectory.sent.clear();
   }
 
-  /** What the command has said last; `faulted`: it was ended by the fault, or has met it. */
+  /**
+   * Commits the changes and returns the outcome. `faulted` means that the injected fault killed or failed the commit.
+   */
   async commit(
     redo: boolean,
     fault: Fault | null,
   ): Promise<"made" | "unchanged" | "conflict" | "again" | "faulted"> {
-    [this.#fault, this.#moment, this.#isSettling] = [fault, 0, false];
+    [this.#fault, this.#faultPointCount, this.#isSettling] = [fault, 0, false];
     this.said.length = 0;
     try {
       const status = await this.#upload(redo);
@@ -287,7 +291,7 @@ export class Mount {
   }
 
   async #upload(redo: boolean): Promise<"made" | "unchanged" | "failed"> {
-    const { changes } = this.#folder;
+    const { changes } = this.#stateDirectory;
     const sent = this.#sent();
     const { index } = this.#version;
     const mounted = {
@@ -307,11 +311,18 @@ export class Mount {
     this.#isSettling = true;
     try {
       const settling = {
-        ...this.#folder,
-        sent: this.#planted === "kept_text" ? { ...sent, read: async () => [] } : sent,
+        ...this.#stateDirectory,
+        sent: this.#mutant === "kept_text" ? { ...sent, read: async () => [] } : sent,
       };
       const versions = this.#versions();
-      const settled = await settleTree(this.#tree, index.image, end.image, settling, versions, this.#noteOf);
+      const settled = await settleTree(
+        this.#tree,
+        index.image,
+        end.image,
+        settling,
+        versions,
+        this.#prepareRecord,
+      );
       this.#version = settled.version;
     } catch (error) {
       if (error instanceof Killed) throw error;
@@ -321,20 +332,20 @@ export class Mount {
     return "made";
   }
 
-  /** Throws where the fault is to happen. */
-  #at(): void {
-    this.#moment += 1;
-    if (this.#fault?.at !== this.#moment) return;
+  /** Passes a fault point, and throws if the injected fault is due. */
+  #faultPoint(): void {
+    this.#faultPointCount += 1;
+    if (this.#fault?.at !== this.#faultPointCount) return;
     const { kind } = this.#fault;
     if (kind === "full") throw Object.assign(new Error("no space"), { code: "ENOSPC" });
     if (kind === "offline") throw new ErrnoError("ETIMEDOUT");
     throw new Killed();
   }
 
-  /** Of what does without the disk, but not without the process. */
-  #isDone(): boolean {
+  /** Fault point for a best-effort step: returns false on an I/O error, but still throws on a kill. */
+  #passesFaultPoint(): boolean {
     try {
-      this.#at();
+      this.#faultPoint();
       return true;
     } catch (error) {
       if (error instanceof Killed) throw error;
@@ -343,8 +354,8 @@ export class Mount {
   }
 
   #sent(): MountFolder["sent"] {
-    const { sent } = this.#folder;
-    if (this.#planted === "forgotten_upload")
+    const { sent } = this.#stateDirectory;
+    if (this.#mutant === "forgotten_upload")
       return {
         isOpen: () => false,
         read: async () => [],
@@ -356,39 +367,39 @@ export class Mount {
     return {
       ...sent,
       begin: (base, own) => {
-        this.#at();
+        this.#faultPoint();
         const noted = sent.begin(base, own);
         return {
           add: (image) => {
-            this.#at();
+            this.#faultPoint();
             noted.add(image);
-            this.#at();
+            this.#faultPoint();
           },
           drop: (image) => {
-            this.#at();
+            this.#faultPoint();
             noted.drop(image);
           },
         };
       },
       clear: () => {
-        if (this.#isDone()) sent.clear();
+        if (this.#passesFaultPoint()) sent.clear();
       },
     };
   }
 
-  readonly #noteOf = (version: Version): (() => void) => {
-    this.#at();
+  readonly #prepareRecord = (version: Version): (() => void) => {
+    this.#faultPoint();
     const record = { format: 1, path: PATH, image: version.index.image, isWritable: true } as MountRecord;
-    const note = this.#folder.prepare(record, version.text);
+    const note = this.#stateDirectory.prepare(record, version.text);
     return () => {
-      if (this.#isDone()) note(); // else the files stay, prepared as they are
-      this.#isDone();
+      if (this.#passesFaultPoint()) note(); // on failure, the prepared files stay on disk
+      this.#passesFaultPoint();
     };
   };
 
   #versions(): Versions {
     const known = async (image: ImageId, text?: Uint8Array) => {
-      this.#at();
+      this.#faultPoint();
       const { version } = this.#cluster.stored(image);
       return {
         ok: true,
@@ -408,19 +419,19 @@ export class Mount {
     const cluster = this.#cluster;
     return {
       newest: async () => {
-        this.#at();
+        this.#faultPoint();
         const { version } = cluster.stored(cluster.image);
         return { index: version.index, arriving: null };
       },
       isOnHalf: async () => true,
-      replacedAt: async () => [], // the replace finds it out
+      replacedAt: async () => [], // `replace` detects a newer version instead
       had: async (images) => {
-        this.#at();
+        this.#faultPoint();
         return images.some((image) => cluster.history.slice(-VERSIONS_KEPT).includes(image));
       },
       replace: async ({ tree, printed: { index }, runs, there }, left) => {
         const { image } = index;
-        this.#at();
+        this.#faultPoint();
         if (cluster.image !== there.index.image)
           return { kind: left > 0 ? "redo" : "superseded", by: cluster.image };
         for (const { block, count, file, offset } of runs)
@@ -437,7 +448,7 @@ export class Mount {
             if (read.kind === "bytes") cluster.has(hash, Buffer.from(read.bytes).toString());
           }
         await cluster.take(tree);
-        this.#at();
+        this.#faultPoint();
         return { status: 0, image };
       },
     };

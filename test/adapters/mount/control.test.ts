@@ -1,4 +1,7 @@
-/** The socket of a mount: a side that ends with unread bytes resets the connection, and commands take turns. */
+/**
+ * Tests a mount's control socket. Closing a socket with unread data resets the connection, which both sides must
+ * survive, and commands must not overlap.
+ */
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
 import { connect, createServer } from "node:net";
@@ -20,17 +23,17 @@ import { until } from "../until.ts";
 const folder = mkdtempSync(join(tmpdir(), "ciruela-control-"));
 afterAll(() => rmSync(folder, { recursive: true }));
 
-test("a command hears that the mount has ended", async () => {
+test("a command reports that the mount has ended when the socket is reset", async () => {
   const server = createServer({ pauseOnConnect: true }, (socket) => setTimeout(() => socket.destroy(), 50));
   await once(server.listen(join(folder, CONTROL)), "listening");
   const talk = await talkTo(folder);
   expect(await talk?.ask({ ask: "end" })).toEqual({ trouble: ENDED });
   await talk?.closed;
-  expect(await talk?.ask({ ask: "end" }), "also one that asks afterwards").toEqual({ trouble: ENDED });
+  expect(await talk?.ask({ ask: "end" }), "later requests get the same error").toEqual({ trouble: ENDED });
   server.close();
 });
 
-test("a mount takes back what a command has begun that was killed before its answer", async () => {
+test("the mount releases the hold of a command that is killed before its response", async () => {
   let isDropped = false;
   const socket = { destroy: (): unknown => null };
   const answer = async () => {
@@ -46,7 +49,7 @@ test("a mount takes back what a command has begun that was killed before its ans
   expect(isDropped).toBe(true);
 });
 
-test("a second command waits until the upload of the first one is settled", async () => {
+test("a second command gets a busy response until the first one's upload has settled", async () => {
   let settled: ((reply: Reply) => void) | null = null;
   const answer = async ({ ask }: Demand): Promise<Reply> =>
     ask === "settle" ? new Promise((done) => (settled = done)) : { trouble: null };
@@ -63,26 +66,23 @@ test("a second command waits until the upload of the first one is settled", asyn
   await control.close();
 });
 
-test.each(["settles", "is killed"])(
-  "an unmount waits for the command that uploads, until it %s",
-  async (end) => {
-    const control = await openControl(
-      folder,
-      async () => ({ trouble: null }),
-      () => {},
-    );
-    const [first, second] = [await talkTo(folder), await talkTo(folder)];
-    await first?.ask({ ask: "hold" });
-    let isFree = false;
-    const closing = control.close().then(() => (isFree = true));
-    expect(await second?.ask({ ask: "hold" })).toEqual({ trouble: ENDED });
-    expect(await talkTo(folder)).toBeNull();
-    expect(isFree).toBe(false);
-    if (end === "is killed") first?.close();
-    else
-      expect(await first?.ask({ ask: "settle", image: "ab".repeat(32) as ImageId })).toEqual({
-        trouble: null,
-      });
-    await Promise.all([closing, first?.closed, second?.closed]);
-  },
-);
+test.each(["settles", "is killed"])("an unmount waits until the uploading command %s", async (end) => {
+  const control = await openControl(
+    folder,
+    async () => ({ trouble: null }),
+    () => {},
+  );
+  const [first, second] = [await talkTo(folder), await talkTo(folder)];
+  await first?.ask({ ask: "hold" });
+  let isFree = false;
+  const closing = control.close().then(() => (isFree = true));
+  expect(await second?.ask({ ask: "hold" })).toEqual({ trouble: ENDED });
+  expect(await talkTo(folder)).toBeNull();
+  expect(isFree).toBe(false);
+  if (end === "is killed") first?.close();
+  else
+    expect(await first?.ask({ ask: "settle", image: "ab".repeat(32) as ImageId })).toEqual({
+      trouble: null,
+    });
+  await Promise.all([closing, first?.closed, second?.closed]);
+});

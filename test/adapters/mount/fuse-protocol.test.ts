@@ -1,4 +1,4 @@
-/** Numbers in the messages between Linux and a mounted directory. */
+/** Tests the binary encoding of FUSE requests and responses. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import {
@@ -12,7 +12,7 @@ const MODIFIED = 1 << 5;
 const [REQUEST_SECONDS, REQUEST_NANOSECONDS] = [REQUEST_BYTES + 40, REQUEST_BYTES + 60];
 const [ANSWER_SECONDS, ANSWER_NANOSECONDS] = [16 + 32, 16 + 52];
 
-test("a file has the time that a program gave it, also before 1970", () => {
+test("round-trips any modification time through SETATTR and the attribute response, including times before 1970", () => {
   const seconds = fc.bigInt(-9_000_000_000n, 9_000_000_000n);
   const nanoseconds = fc.integer({ min: 0, max: 999_999_999 });
   fc.assert(

@@ -1,4 +1,4 @@
-/** Answers of a mounted directory to requests of Linux, where these follow each other in a way that no program sees. */
+/** Tests sequences of FUSE requests that Linux generates internally and that an application cannot observe directly. */
 import { constants } from "node:os";
 import { expect, test } from "vitest";
 import { ErrnoError } from "../../../adapters/disk/libc.ts";
@@ -31,7 +31,7 @@ function optionsFor(files: FileSystem): Parameters<typeof createRequests>[1] {
   };
 }
 
-test("a directory that is opened anew gives the names from any place on", () => {
+test("lists a directory from any offset on a newly opened handle", () => {
   const names = ["a", "b", "c"].map((name, at) => ({
     name,
     attributes: { ino: 10 + at, kind: "file", size: 0, stored: 0, mode: 0o644, names: 1, modifiedNs: 0n },
@@ -58,7 +58,7 @@ test("a directory that is opened anew gives the names from any place on", () => 
   requests.fail();
 });
 
-test("a program waits for silent servers once, and its next read asks them again", async () => {
+test("fails Linux's retry of a timed-out read immediately, but contacts the servers again on the next read", async () => {
   const asked: number[] = [];
   const files = {
     read: (_file: number, _offset: number, length: number) => {
@@ -76,7 +76,7 @@ test("a program waits for silent servers once, and its next read asks them again
       answered = done;
       requests.handle(readRequest(number, length));
     });
-  // Linux reads ahead, then asks for the first page alone. The third read is that of the program again.
+  // Linux reads ahead, then retries only the first page. The third read is a new one from the application.
   for (const [number, length] of [131_072, 4_096, 131_072].entries())
     expect(await errnoOfRead(number + 1, length)).toBe(constants.errno.ETIMEDOUT);
   expect(asked).toEqual([131_072, 131_072]);

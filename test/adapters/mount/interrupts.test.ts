@@ -1,4 +1,7 @@
-/** Signals to a process that waits for a request of a mount. A stopped child stands in for it: its signals stay pending, too. */
+/**
+ * Tests FUSE INTERRUPT handling. A stopped child process stands in for a process that is blocked on a request, because
+ * its signals also stay pending.
+ */
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
@@ -15,7 +18,7 @@ const REQUEST = 2;
 let child: ChildProcess | undefined;
 afterEach(() => void child?.kill("SIGKILL"));
 
-/** Returns the id of a stopped process that handles SIGUSR1 and SIGINT, and has this signal pending. */
+/** Returns the PID of a stopped process that handles SIGUSR1 and SIGINT and has `signal` pending. */
 async function blockedWith(signal: NodeJS.Signals): Promise<number> {
   const shell = spawn("/bin/sh", ["-c", "trap : USR1 INT; echo; read line"]);
   child = shell;
@@ -28,7 +31,7 @@ async function blockedWith(signal: NodeJS.Signals): Promise<number> {
   return shell.pid ?? 0;
 }
 
-/** Sends a request that has to wait, and then the INTERRUPT for it. */
+/** Sends a request that blocks, followed by a FUSE INTERRUPT for it. */
 function interrupt(operation: number, thread: number): { answers: number[]; finish: () => void } {
   const answers: number[] = [];
   let arrive = (): void => {};
@@ -61,7 +64,7 @@ function interrupt(operation: number, thread: number): { answers: number[]; fini
 }
 
 test.each(["open", "read", "write"] as const)(
-  "%s succeeds although a handled signal arrives",
+  "%s succeeds when the caller receives a signal that it handles",
   async (name) => {
     const { answers, finish } = interrupt(OPERATION[name], await blockedWith("SIGUSR1"));
     finish();
@@ -70,7 +73,7 @@ test.each(["open", "read", "write"] as const)(
   },
 );
 
-test("a fatal signal cancels a request, although Linux sends no second INTERRUPT for it", async () => {
+test("a fatal signal cancels a request even though Linux sends no second INTERRUPT", async () => {
   const { answers, finish } = interrupt(OPERATION.write, await blockedWith("SIGUSR1"));
   expect(answers).toEqual([]);
   child?.kill("SIGQUIT");
@@ -79,7 +82,7 @@ test("a fatal signal cancels a request, although Linux sends no second INTERRUPT
   expect(answers).toEqual([EINTR]);
 });
 
-test("a handler of Ctrl-C gets to run while a request hangs", async () => {
+test("a handled SIGINT cancels a blocked request, so that the handler can run", async () => {
   const { answers } = interrupt(OPERATION.read, await blockedWith("SIGINT"));
   expect(answers).toEqual([]);
   await until("the request is cancelled", () => answers.length > 0);
@@ -91,6 +94,6 @@ test.each([
   ["a blocked SIGTERM", "SigPnd:\t0\nShdPnd:\t4000\nSigBlk:\t4000", "continue"],
   ["Ctrl-Z", "SigPnd:\t0\nShdPnd:\t80000", "continue"],
   ["a hidden process", "", "unknown"],
-])("classifies %s", (_, lines, intent) => {
+])("classifies the pending signals in /proc/PID/status for %s", (_, lines, intent) => {
   expect(signalIntentOf(`Name:\tcat\n${lines}\n`)).toBe(intent);
 });

@@ -1,4 +1,4 @@
-/** A version made of files in memory, with an index as servers have it. */
+/** Test fixture: builds a `Version`, with a real index, from a tree of files described in memory. */
 import { createHash } from "node:crypto";
 import { addDirectory, addFile, addLink, build, createBuilder } from "../../../kernel/index/builder.ts";
 import type { ByteString } from "../../../kernel/text.ts";
@@ -8,6 +8,7 @@ import type { DatedVersion } from "../../../adapters/mount/tree/tree.ts";
 import type { Version } from "../../../adapters/mount/version.ts";
 import { printIndex } from "../../print-index.ts";
 
+/** Description of a directory, a file or a symlink. */
 export type Made =
   | { readonly directory: Readonly<Record<string, Made>> }
   | { readonly bytes: string | Uint8Array; readonly executable?: boolean }
@@ -15,13 +16,13 @@ export type Made =
 
 export type MadeVersion = Version & {
   readonly isClosed: boolean;
-  /** Numbers of the blocks that were read. */
+  /** Numbers of the blocks that have been read, in order. */
   readonly blocksRead: number[];
 };
 
 const BLOCK_BYTES = 32_768;
 
-/** All entries have the time of the signature. */
+/** Gives every entry of the version the signature's timestamp as its mtime. */
 export function dated(version: Version): DatedVersion {
   return { version, times: timesOfSignature(version.index, version.origin.timestamp) };
 }
@@ -31,8 +32,10 @@ function digest(_name: string, bytes: Uint8Array): Uint8Array {
 }
 
 /**
- * @param late  blocks come with a promise
- * @param blockBytes  small, so that short files have several
+ * Builds a version from the given entries.
+ *
+ * @param late If true, `read` returns its blocks asynchronously.
+ * @param blockBytes Block size. Use a small one to give short files several blocks.
  */
 export function madeVersion(
   root: Readonly<Record<string, Made>>,

@@ -1,4 +1,4 @@
-/** A mounted directory as programs of Linux use it: the process of this test answers the system, and shells ask. */
+/** Tests a real FUSE mount with standard tools. The test process serves the file system, and shell commands use it. */
 import { execFile } from "node:child_process";
 import * as fs from "node:fs";
 import { tmpdir } from "node:os";
@@ -19,7 +19,7 @@ const START: Readonly<Record<string, Made>> = {
 };
 const SIGNED_MS = 1_700_000_000_000;
 
-describe.runIf(canMount)("programs in a mounted directory", () => {
+describe.runIf(canMount)("shell commands in a FUSE mount", () => {
   const top = fs.mkdtempSync(join(tmpdir(), "ciruela-mounted-"));
   const site = join(top, "site");
   let tree: Tree;
@@ -54,20 +54,23 @@ describe.runIf(canMount)("programs in a mounted directory", () => {
     fs.rmSync(top, { recursive: true, force: true });
   });
 
-  /** In the folder above the mounted directory. The test itself must not wait for an answer that it has to give. */
+  /**
+   * Runs a script in the parent of the mount point. It must be asynchronous, or this process would deadlock on its own
+   * mount.
+   */
   async function sh(script: string): Promise<string> {
     const { stdout } = await promisify(execFile)("/bin/sh", ["-ec", script], { cwd: top });
     return stdout.trim();
   }
 
-  test("a copy has the time of its source, to the nanosecond", async () => {
+  test("cp -p preserves modification times to the nanosecond", async () => {
     await sh("for n in 1 2 3 4 5 6 7 8; do echo $n > source$n; cp -p source$n site/copy$n; done");
     const newer =
       "for n in 1 2 3 4 5 6 7 8; do find source$n -newer site/copy$n; find site/copy$n -newer source$n; done";
     expect(await sh(newer)).toBe("");
   });
 
-  test("a file with thousands of separate changes can be read", async () => {
+  test("reads back a file with thousands of separate modified ranges", async () => {
     const expected = Buffer.from(RECORDS);
     const { ino } = tree.find(1, "records" as ByteString);
     for (let offset = 0; offset < expected.length; offset += 4) {
@@ -78,7 +81,7 @@ describe.runIf(canMount)("programs in a mounted directory", () => {
     expect(await sh("cmp expected site/records && echo equal")).toBe("equal");
   });
 
-  test("a private file can be read by its owner alone", async () => {
+  test("only the owner can read a file with mode 600", async () => {
     await sh(
       "umask 077; echo secret > site/key; mkdir site/private; echo x > site/open; chmod 644 site/open",
     );
@@ -89,7 +92,7 @@ describe.runIf(canMount)("programs in a mounted directory", () => {
     );
   });
 
-  test("copies of linked files are linked", async () => {
+  test("cp -a and tar preserve hard links", async () => {
     await sh(
       "mkdir links; echo one > links/a; ln links/a links/b; ln links/a links/c; ln -s a links/s; ln links/s links/t",
     );
@@ -103,12 +106,12 @@ describe.runIf(canMount)("programs in a mounted directory", () => {
     );
   });
 
-  test("a file that is only long takes no room", async () => {
+  test("a sparse file occupies no blocks", async () => {
     await sh("truncate -s 5G site/long; echo text > site/text");
     expect(await sh("stat -c '%s %b' site/long site/text")).toBe("5368709120 0\n5 1");
   });
 
-  test("a program that writes into a file which another version has replaced is told so", async () => {
+  test("a write to an open file fails after a new version has replaced the file", async () => {
     const script = "exec 3>> site/log; echo open; read -r go; echo line >&3 || echo failed";
     const program = execFile("/bin/sh", ["-c", script], { cwd: top });
     let said = "";

@@ -1,11 +1,11 @@
-/** What is read ahead: much for a program that reads on, little for one that reads here and there. */
+/** Tests the read-ahead heuristic, which prefetches a lot for sequential reads and little for random ones. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { createReadAhead } from "../../../adapters/mount/read-ahead.ts";
 
-const PART = 4; // blocks that the system asks for at once
+const PART = 4; // blocks per FUSE read request
 
-/** Reads blocks `first` up to `end` of a file in their order; returns how many were fetched ahead, and the last of them. */
+/** Reads blocks `first` to `end` sequentially. Returns the number of prefetched blocks and the last one of them. */
 function readThrough(
   ahead: ReturnType<typeof createReadAhead>,
   first: number,
@@ -21,21 +21,21 @@ function readThrough(
   return { count, last };
 }
 
-test("a large file is read ahead up to its end, and not beyond", () => {
+test("prefetches a large file up to its end and no further", () => {
   const ahead = createReadAhead(10_000);
   const { count, last } = readThrough(ahead, 100, 1_100);
   expect(last).toBe(1_099);
   expect(count).toBeGreaterThan(900);
 });
 
-test("after some small files that follow each other the next ones are fetched too", () => {
+test("prefetches the following files after several consecutive small files are read", () => {
   const ahead = createReadAhead(1_000);
   let fetched = 0;
   for (let file = 0; file < 200; file++) fetched += readThrough(ahead, file, file + 1).count;
   expect(fetched).toBeGreaterThan(150);
 });
 
-test("a program that reads whole files here and there moves at most two fifths more than it reads", () => {
+test("wastes at most 40 percent on prefetching when whole files are read in random order", () => {
   fc.assert(
     fc.property(
       fc.uniqueArray(fc.nat({ max: 199 }), { minLength: 5, maxLength: 12 }),

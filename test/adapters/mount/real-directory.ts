@@ -1,9 +1,12 @@
-/** A directory of this machine in the place of a mounted one: what the system itself makes of the same changes. */
+/**
+ * Helpers for a real directory that serves as the reference model of a mount: it shows how Linux itself handles the
+ * same operations.
+ */
 import * as fs from "node:fs";
 import type { Made } from "./made-version.ts";
 
 export type Directory = Readonly<Record<string, Made>>;
-/** What `stat` says of a file besides its content. `same`: the first path that leads to it. */
+/** Metadata of a file. `same` is the first path with the same inode, which identifies hard links. */
 export type Mark = {
   readonly path: string;
   readonly mode: number;
@@ -44,7 +47,7 @@ export function readReal(folder: string): Directory {
   );
 }
 
-/** All that is in it, in the order of the names' bytes. */
+/** Lists all paths below the directory recursively, sorted bytewise. */
 export function pathsIn(folder: string): readonly Buffer[] {
   const names = fs
     .readdirSync(bytesOfPath(folder), { encoding: "buffer" })
@@ -58,7 +61,9 @@ export function pathsIn(folder: string): readonly Buffer[] {
     });
 }
 
-/** Numbers of files differ between two directories: which paths have the same one does not. */
+/**
+ * Replaces each inode number with the first path that has it, so that hard links can be compared across file systems.
+ */
 export function marksOf(
   files: readonly {
     readonly path: string;
@@ -86,8 +91,9 @@ export function marksInReal(folder: string): readonly Mark[] {
 }
 
 /**
- * As after an upload: each name has a file of its own, and the mode of an image.
- * @param isOpen  whether programs go on with the file under this path
+ * Mimics an upload: breaks hard links into separate copies, and resets modes to those of an image.
+ *
+ * @param isOpen Returns true if open handles keep referring to the file at this path.
  */
 export function settleReal(folder: string, isOpen: (path: string, ino: number) => boolean): void {
   for (const own of pathsIn(folder)) {

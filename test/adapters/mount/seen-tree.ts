@@ -1,4 +1,4 @@
-/** All that a tree shows, as the system would ask for it. */
+/** Helpers that read a mount's whole tree through the same calls that FUSE requests use. */
 import { expect } from "vitest";
 import { isDeepStrictEqual } from "node:util";
 import { type Attributes, type Ino, ROOT } from "../../../adapters/mount/file-system.ts";
@@ -6,14 +6,14 @@ import type { Tree } from "../../../adapters/mount/tree/tree.ts";
 import type { Made } from "./made-version.ts";
 import { type Directory, type Mark, marksOf } from "./real-directory.ts";
 
-/** Compares with Node first: that takes a tenth of the time. */
+/** Like `toEqual`, but tries Node's `isDeepStrictEqual` first, which is ten times faster. */
 export function expectEqual(found: unknown, wanted: unknown): void {
   if (!isDeepStrictEqual(found, wanted)) expect(found).toEqual(wanted);
 }
 
 export function textOf(tree: Tree, ino: Ino): string {
   const pieces = tree.read(ino, 0, 1_000);
-  if (pieces instanceof Promise) throw new Error("these versions answer at once");
+  if (pieces instanceof Promise) throw new Error("in-memory versions are read synchronously");
   return Buffer.concat(pieces).toString("latin1");
 }
 

@@ -1,4 +1,4 @@
-/** The folder with the changes of a mounted directory: what it costs, and what happens to it. */
+/** Tests how a mount stores local changes on disk: space usage, the journal, recovery after a kill, and a full disk. */
 import { spawnSync } from "node:child_process";
 import * as fs from "node:fs";
 import { tmpdir } from "node:os";
@@ -33,11 +33,11 @@ const at = (name: string) => ({ directory: ROOT, name: named(name) });
 
 function opened(folder: string, root = START): { readonly tree: Tree; readonly changes: Changes } {
   const tree = createTree({ ...dated(madeVersion(root, SIGNED_MS)), changes: folder });
-  if (tree.changes === null) throw new Error("it was opened for changes");
+  if (tree.changes === null) throw new Error("the tree must be writable");
   return { tree, changes: tree.changes };
 }
 
-/** As another process finds it after this one was killed. */
+/** Opens a copy of the changes directory, as a new process would find it after a kill. */
 function openedAfterKill(folder: string): Tree {
   const left = newFolder();
   fs.cpSync(folder, left, { recursive: true });
@@ -62,13 +62,13 @@ function errnoOf(run: () => unknown): string {
   }
 }
 
-/** Bytes that the disk has for all files of a folder. */
+/** Returns the disk space allocated to the files in a directory, in bytes. */
 function roomOf(folder: string): number {
   const files = fs.readdirSync(folder).map((name) => fs.statSync(join(folder, name)));
   return files.reduce((sum, { blocks }) => sum + blocks * 512, 0);
 }
 
-test("nothing is read when bytes are added to a large file, or when it is renamed", async () => {
+test("writes to and renames a large file without fetching any of its blocks", async () => {
   const folder = newFolder();
   const version = madeVersion(START, SIGNED_MS);
   const tree = createTree({ ...dated(version), changes: folder });
@@ -96,7 +96,7 @@ test("nothing is read when bytes are added to a large file, or when it is rename
   tree.close();
 });
 
-test("a file that is written on after an upload goes on in the new version", async () => {
+test("a file that stays open across an upload continues on top of the new version", async () => {
   const folder = newFolder();
   const { tree, changes } = opened(folder);
   const log = changes.createFile(ROOT, named("log"), 0o644).ino;
@@ -107,7 +107,7 @@ test("a file that is written on after an upload goes on in the new version", asy
   changes.write(gone, 0, Buffer.from("open"));
   changes.removeFile(ROOT, named("text"));
   const { text: _, ...others } = START;
-  // With `--redo` another client may have made it executable.
+  // With `--redo`, the merge may include another client's change that made the file executable.
   const next = madeVersion({ ...others, log: { bytes: "one ", executable: true } }, SIGNED_MS + 60_000);
   tree.settle(dated(next), next.index);
 
@@ -118,7 +118,7 @@ test("a file that is written on after an upload goes on in the new version", asy
   changes.write(log, 4, Buffer.from("two"));
   expect(await textOf(tree, find(tree, "log"))).toBe("one two");
   expect(next.blocksRead).toHaveLength(1);
-  // The removed file is still open, with its local bytes.
+  // The deleted file is still open and keeps its local content.
   changes.write(gone, 4, Buffer.from("!"));
   expect(await textOf(tree, gone)).toBe("open!");
   expect(namesOf(tree)).toEqual(["big", "folder", "log"]);
@@ -127,7 +127,7 @@ test("a file that is written on after an upload goes on in the new version", asy
   tree.close();
 });
 
-test("dropped changes leave the version, and open files what they were", async () => {
+test("discarding changes restores the version, while open files keep their content", async () => {
   const folder = newFolder();
   const { tree, changes } = opened(folder);
   const [text, x] = [find(tree, "text"), find(tree, "folder", "x")];
@@ -149,7 +149,7 @@ test("dropped changes leave the version, and open files what they were", async (
   later.close();
 });
 
-test("another version in place of the changes has none of them, even in a file of the same size", async () => {
+test("discarding changes for a new version drops them, even from a file of the same size", async () => {
   const { tree, changes } = opened(newFolder());
   const text = find(tree, "text");
   tree.learnt(text);
@@ -159,11 +159,11 @@ test("another version in place of the changes has none of them, even in a file o
   expect(find(tree, "text")).not.toBe(text);
   expect(await textOf(tree, find(tree, "text"))).toBe("text");
   expect(namesOf(tree)).toEqual(["big", "folder", "more", "text"]);
-  expect(tree.attributesOf(ROOT).modifiedNs).not.toBe(before); // else the system would list the names that it knows
+  expect(tree.attributesOf(ROOT).modifiedNs).not.toBe(before); // otherwise Linux would keep its cached listing
   tree.close();
 });
 
-test("a folder without changes takes any version, and one with changes only their own", () => {
+test("opens an empty changes directory with any version, but pending changes only with their own", () => {
   const folder = newFolder();
   const other = { text: { bytes: "other" } };
   const first = opened(folder);
@@ -177,7 +177,7 @@ test("a folder without changes takes any version, and one with changes only thei
   expect(() => opened(folder)).toThrow("changes are shown over their own version");
 });
 
-test("a change that was taken back is none", () => {
+test("reports no changes after every change has been undone", () => {
   const { tree, changes } = opened(newFolder());
   changes.createFile(ROOT, named("lock"), 0o644);
   changes.removeFile(ROOT, named("lock"));
@@ -189,7 +189,7 @@ test("a change that was taken back is none", () => {
   tree.close();
 });
 
-test("many changes leave a short journal, and all of them", async () => {
+test("compacts the journal after many writes without losing any", async () => {
   const folder = newFolder();
   const { tree, changes } = opened(folder);
   const { ino } = changes.createFile(ROOT, named("database"), 0o644);
@@ -197,7 +197,7 @@ test("many changes leave a short journal, and all of them", async () => {
   const byte = Buffer.from("b");
   for (let round = 0; round < 70_000; round++) changes.write(ino, (round * 7_919) % 10_000, byte);
   const { size } = fs.statSync(join(folder, "journal"));
-  expect(size).toBeLessThan(2_000_000); // of 4.7 MB that were written
+  expect(size).toBeLessThan(2_000_000); // 4.7 MB were appended in total
   const after = openedAfterKill(folder);
   expect(await textOf(after, find(after, "database"))).toBe("b".repeat(10_000));
   expect(namesOf(after, find(after, "moved"))).toEqual(["inner", "x"]);
@@ -205,18 +205,18 @@ test("many changes leave a short journal, and all of them", async () => {
   tree.close();
 });
 
-test("bytes that follow each other are one line of the journal", () => {
+test("merges sequential writes into one journal line", () => {
   const folder = newFolder();
   const { tree, changes } = opened(folder);
   const { ino } = changes.createFile(ROOT, named("log"), 0o644);
   for (let round = 0; round < 1_000; round++) changes.write(ino, round * 10, Buffer.from("ten bytes\n"));
   const lines = fs.readFileSync(join(folder, "journal"), "latin1").split("\n").length - 1;
-  expect(lines).toBe(3); // with the first one, and the new file
+  expect(lines).toBe(3); // header, file creation and one write
   tree.close();
 });
 
 test.each(["torn", "damaged"])(
-  "a %s last line is left out, and the next one takes its place",
+  "ignores a %s last journal line, and overwrites it with the next change",
   async (how) => {
     const folder = newFolder();
     const { tree, changes } = opened(folder);
@@ -236,7 +236,7 @@ test.each(["torn", "damaged"])(
   },
 );
 
-test("what an index cannot name is refused", () => {
+test("rejects names, link targets, paths and depths that exceed the limits of an index", () => {
   const { tree, changes } = opened(newFolder());
   const long = named("n".repeat(255));
   const refused = (run: () => unknown): void => expect(errnoOf(run)).toBe("ENAMETOOLONG");
@@ -245,7 +245,7 @@ test("what an index cannot name is refused", () => {
   let directory: Ino = ROOT;
   for (let depth = 0; depth < 11; depth++) directory = changes.createDirectory(directory, long, 0o755).ino;
   const place = { directory, name: named("n".repeat(250)) };
-  refused(() => changes.rename(at("folder"), place, "replace")); // not for its own path: one below would be too long
+  refused(() => changes.rename(at("folder"), place, "replace")); // the path of a descendant would be too long
   changes.rename(at("text"), place, "replace");
   refused(() => changes.rename(at("folder"), place, "exchange"));
   expect(namesOf(tree)).toEqual(["big", "folder", long]);
@@ -259,7 +259,7 @@ test("what an index cannot name is refused", () => {
   tree.close();
 });
 
-test("a folder has one tree at a time", () => {
+test("locks the changes directory against a second tree", () => {
   const folder = newFolder();
   const { tree } = opened(folder);
   expect(errnoOf(() => opened(folder))).toMatch(/^(EAGAIN|EWOULDBLOCK)$/);
@@ -269,12 +269,12 @@ test("a folder has one tree at a time", () => {
 
 const small = newFolder();
 fs.mkdirSync(small);
-/** Only root may, and not in every container. */
+/** Mounting a tmpfs requires root, and some containers forbid it. */
 const isSmall = spawnSync("mount", ["-t", "tmpfs", "-o", "size=1m", "ciruela-full", small]).status === 0;
 if (isSmall) mounted.push(small);
 
 test.runIf(isSmall)(
-  "a full disk refuses a change, and the tree is as before; removals make room",
+  "a full disk fails a write without changing the tree, and deleting files frees space",
   async () => {
     const { tree, changes } = opened(small);
     const bytes = Buffer.alloc(100_000, "b");
@@ -285,7 +285,7 @@ test.runIf(isSmall)(
     expect(size).toBeGreaterThan(300_000);
     expect(tree.attributesOf(ino).size).toBe(size);
     changes.resize(ino, size + 10);
-    expect((await textOf(tree, ino)).slice(-10)).toBe("\0".repeat(10)); // not what the failed write has left
+    expect((await textOf(tree, ino)).slice(-10)).toBe("\0".repeat(10)); // no residue of the failed write
     changes.write(ino, size + 20, Buffer.from("!"));
     expect((await textOf(tree, ino)).slice(size)).toBe(`${"\0".repeat(20)}!`);
 

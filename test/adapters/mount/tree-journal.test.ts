@@ -1,4 +1,6 @@
-/** Changes that an earlier release has left on the disk, and times that go through it to the nanosecond. */
+/**
+ * Tests the journal's compatibility with other releases, and that it preserves modification times to the nanosecond.
+ */
 import * as fs from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -26,7 +28,7 @@ function journalOf(lines: readonly object[]): string {
     .join("");
 }
 
-test("changes of an earlier release are there, with times of milliseconds and their fractions", () => {
+test("reads a journal of an earlier release, whose times are in fractional milliseconds", () => {
   const folder = join(top, String(folders++));
   fs.mkdirSync(join(folder, "data"), { recursive: true });
   fs.writeFileSync(join(folder, "data/1"), "text");
@@ -49,17 +51,20 @@ test("changes of an earlier release are there, with times of milliseconds and th
   tree.close();
 });
 
-test.each([1_700_000_000_123_456_789n, -1n, 2n ** 63n - 1n])("a file keeps the time %s", (time) => {
-  const folder = join(top, String(folders++));
-  const first = open(folder);
-  first.changes?.setModified(first.find(ROOT, named("old")).ino, time);
-  first.close();
-  const second = open(folder);
-  expect(second.find(ROOT, named("old")).modifiedNs).toBe(time);
-  second.close();
-});
+test.each([1_700_000_000_123_456_789n, -1n, 2n ** 63n - 1n])(
+  "preserves the modification time %s across a restart",
+  (time) => {
+    const folder = join(top, String(folders++));
+    const first = open(folder);
+    first.changes?.setModified(first.find(ROOT, named("old")).ino, time);
+    first.close();
+    const second = open(folder);
+    expect(second.find(ROOT, named("old")).modifiedNs).toBe(time);
+    second.close();
+  },
+);
 
-test("a journal of a later release is refused, whatever its lines are", () => {
+test("rejects a journal with a newer format number, whatever lines follow", () => {
   const text = journalOf([{ kind: "changes", format: 2 }, { kind: "unknown" }]);
   expect(() => readLines(Buffer.from(text))).toThrow(ErrnoError);
 });

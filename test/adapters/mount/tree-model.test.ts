@@ -1,6 +1,7 @@
 /**
- * Drawn changes are made in a tree and in a real directory, as the system would ask for them. After each both have answered the
- * same and have the same names, bytes and modes; and so has the tree that another process finds after this one was killed.
+ * Model-based test: applies the same random operations to a mount's tree and to a real directory. After each operation,
+ * both must return the same result and hold the same names, contents and modes. The same must hold for the tree that a
+ * new process recovers after a kill.
  */
 import * as fs from "node:fs";
 import { tmpdir } from "node:os";
@@ -31,7 +32,7 @@ import { expectEqual, marksIn, pathOfNumber, readTree, textOf, timesIn } from ".
 
 const BLOCK_BYTES = 16;
 const SIGNED_MS = 1_700_000_000_000;
-const MEMORY = "/dev/shm"; // where a sync takes no time
+const MEMORY = "/dev/shm"; // tmpfs, so that fsync is instant
 const top = fs.mkdtempSync(join(fs.existsSync(MEMORY) ? MEMORY : tmpdir(), "ciruela-tree-"));
 afterAll(() => fs.rmSync(top, { recursive: true, force: true }));
 
@@ -87,7 +88,7 @@ const action = fc.oneof(
 );
 type Action = typeof action extends fc.Arbitrary<infer T> ? T : never;
 
-/** An open file, in both. */
+/** A file that is open in both the tree (`ino`) and the real directory (`file`). */
 type Open = { readonly ino: Ino; readonly file: number; isReplaced: boolean };
 type Pair = {
   tree: Tree;
@@ -98,7 +99,7 @@ type Pair = {
 };
 
 let folders = 0;
-/** How often each action has run. */
+/** Number of times that each kind of action has run. */
 const ended = new Map<string, number>();
 const newFolder = (): string => join(top, String(folders++));
 const roots = new WeakMap<MadeVersion, Directory>();
@@ -121,12 +122,12 @@ function errnoOf(run: () => void): string {
   }
 }
 
-/** As the system walks: it asks for each name, and knows what it was told. */
+/** Resolves a path one component at a time, as Linux does. */
 function directoryAt(tree: Tree, names: readonly string[]): Ino {
   let at: Ino = ROOT;
   for (const name of names) {
     const found = tree.find(at, name as ByteString);
-    if (found.kind === "link") throw new ErrnoError("ENOENT"); // it leads nowhere
+    if (found.kind === "link") throw new ErrnoError("ENOENT"); // all symlinks in this test dangle
     if (found.kind !== "directory") throw new ErrnoError("ENOTDIR");
     at = found.ino;
   }
@@ -144,7 +145,7 @@ function attributesAt(tree: Tree, where: string): Attributes {
 }
 
 function changesIn(tree: Tree): Changes {
-  if (tree.changes === null) throw new Error("it was opened for changes");
+  if (tree.changes === null) throw new Error("the tree must be writable");
   return tree.changes;
 }
 
@@ -156,7 +157,7 @@ function closeAll(pair: Pair): void {
   pair.open.clear();
 }
 
-/** What another process finds after SIGKILL: the folder as it is now. */
+/** Simulates SIGKILL and a restart by reopening a copy of the changes directory. */
 function killAndStart(pair: Pair, isShortened: boolean): void {
   const [seen, times] = [timesIn(pair.tree), pair.tree.times.slice()];
   const left = newFolder();
@@ -164,7 +165,7 @@ function killAndStart(pair: Pair, isShortened: boolean): void {
   closeAll(pair);
   pair.tree.close();
   pair.folder = left;
-  pair.version = made(directoryOf(pair.version)); // the other one is closed
+  pair.version = made(directoryOf(pair.version)); // closing the tree also closed its version
   const { index } = pair.version;
   if (isShortened) {
     const nodes = createNodes(showing(index, null, 2, times));
@@ -186,13 +187,17 @@ function startAgain(pair: Pair): void {
   writeReal(pair.real, directoryOf(pair.version));
 }
 
-/** @param others  other clients have changed all open files, too, so that the new version has their text */
+/**
+ * Simulates an upload, after which the tree switches to the new version.
+ *
+ * @param others If true, other clients have also replaced the content of every open file with `text`.
+ */
 function settle(pair: Pair, others: boolean, text: string): void {
   const own = made(readReal(pair.real));
   if (others) for (const each of pair.open.values()) replaceReal(pair, each, text);
   const next = made(readReal(pair.real));
   pair.tree.settle(dated(next), own.index);
-  // A file that is open under several names goes on under one of them.
+  // An open file with several hard links stays attached to only one of its paths.
   const kept = new Map(
     [...pair.open.values()].map(({ ino, file }) => [fs.fstatSync(file).ino, pathOfNumber(pair.tree, ino)]),
   );
@@ -201,11 +206,11 @@ function settle(pair: Pair, others: boolean, text: string): void {
   expect(pair.tree.isChanged).toBe(false);
 }
 
-/** Programs that have it open keep what it had. */
+/** Replaces a file in the real directory. Open handles keep the old content. */
 function replaceReal({ real, open }: Pair, { file }: Open, text: string): void {
   const { ino } = fs.fstatSync(file);
   const path = pathsIn(real).find((each) => fs.lstatSync(each).ino === ino);
-  if (path === undefined) return; // it was removed
+  if (path === undefined) return; // the file has been deleted
   const isLast = fs.lstatSync(path).nlink === 1;
   for (const each of open.values()) each.isReplaced ||= isLast && fs.fstatSync(each.file).ino === ino;
   fs.unlinkSync(path);
@@ -333,7 +338,7 @@ function run(pair: Pair, each: Action, mark: string): void {
       return both(
         () => {
           const found = attributesAt(tree, each.path);
-          if (found.kind === "link") throw new ErrnoError("ENOENT"); // it leads nowhere
+          if (found.kind === "link") throw new ErrnoError("ENOENT"); // all symlinks in this test dangle
           changes.setMode(found.ino, each.bits);
         },
         () => fs.chmodSync(own, each.bits),
@@ -356,7 +361,7 @@ function run(pair: Pair, each: Action, mark: string): void {
   }
 }
 
-/** Its bytes from where the draft says that they are. */
+/** Assembles a draft file's content from its base file and its local ranges. */
 function bytesOfDraft(version: MadeVersion, entry: Extract<DraftEntry, { kind: "file" }>): string {
   const bytes = Buffer.alloc(entry.size);
   const { index } = version;
@@ -388,11 +393,11 @@ function checkDraft(draft: Draft, version: MadeVersion, real: Directory): void {
   }
 }
 
-/** Other changes than those of each run: TREE_RUNS=20000. */
+/** Set TREE_RUNS=20000 to run that many unseeded sequences instead of the fixed set. */
 const RUNS = process.env["TREE_RUNS"];
 const TEST_MS = RUNS === undefined ? 60_000 : 0;
 
-test("a tree with changes is what a directory would be", { timeout: TEST_MS }, () => {
+test("behaves like a real directory under random operations, kills and uploads", { timeout: TEST_MS }, () => {
   const property = fc.property(fc.array(action, { minLength: 5, maxLength: 40, size: "max" }), (actions) => {
     const [folder, real] = [newFolder(), newFolder()];
     const version = made(START);

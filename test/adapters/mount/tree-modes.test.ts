@@ -1,4 +1,4 @@
-/** Modes of changed files: how long they hold, and what an upload would show to users that may not read it here. */
+/** Tests file modes in a mount: how long a chmod lasts, and which private files an upload would expose. */
 import * as fs from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -22,7 +22,7 @@ const named = (text: string): ByteString => text as ByteString;
 function opened(): { readonly tree: Tree; readonly changes: Changes; readonly folder: string } {
   const folder = join(top, String(folders++));
   const tree = createTree({ ...dated(version), changes: folder });
-  if (tree.changes === null) throw new Error("it was opened for changes");
+  if (tree.changes === null) throw new Error("the tree must be writable");
   return { tree, changes: tree.changes, folder };
 }
 
@@ -31,7 +31,7 @@ function put(changes: Changes, directory: Ino, name: string, mode: number): void
   changes.write(ino, 0, Buffer.from(name));
 }
 
-test("a mode is no change to upload, and holds until an upload", () => {
+test("does not count a chmod as a change unless it affects the exec bit, and resets modes after an upload", () => {
   const { tree, changes } = opened();
   changes.setMode(tree.find(ROOT, named("text")).ino, 0o600);
   expect(tree.isChanged).toBe(false);
@@ -41,11 +41,11 @@ test("a mode is no change to upload, and holds until an upload", () => {
   tree.settle(dated(next), next.index);
   expect(tree.list(ROOT).map(({ attributes }) => attributes.mode)).toEqual([0o755, 0o644, 0o644]);
   changes.setMode(tree.find(ROOT, named("text")).ino, 0o744);
-  expect(tree.isChanged).toBe(true); // the owner can run it
+  expect(tree.isChanged).toBe(true); // the exec bit is part of an image
   tree.close();
 });
 
-test("a draft names what only its owner can read here, and all users of the servers could", () => {
+test("a draft lists the new private files that an upload would make world-readable", () => {
   const { tree, changes, folder } = opened();
   const inner = tree.find(ROOT, named("folder")).ino;
   put(changes, ROOT, "key", 0o600);
@@ -54,7 +54,7 @@ test("a draft names what only its owner can read here, and all users of the serv
   put(changes, secret, "below", 0o600);
   put(changes, inner, "new", 0o644);
   expect(readDraft(version.index, folder).closed).toEqual(["/key", "/secret"]);
-  // What the version has can be read on the servers, whatever its mode or name is here.
+  // Content of the mounted version is already readable on the servers, whatever its local mode or name.
   changes.setMode(inner, 0o700);
   changes.setMode(tree.find(ROOT, named("text")).ino, 0o700);
   changes.rename({ directory: ROOT, name: named("text") }, { directory: inner, name: named("t") }, "keep");

@@ -1,4 +1,7 @@
-/** What a sync has to save is there after a power cut: of each file and directory only what it had when it was synced last. */
+/**
+ * Tests that synced changes of a mount survive a power cut. The test intercepts fsync, and restores each file and
+ * directory to its state at its last sync.
+ */
 import fs from "node:fs";
 import { syncBuiltinESMExports } from "node:module";
 import { tmpdir } from "node:os";
@@ -13,7 +16,7 @@ const top = fs.mkdtempSync(join(tmpdir(), "ciruela-cut-"));
 const { fsyncSync, fdatasyncSync } = fs;
 
 type Saved = Buffer | ReadonlyMap<string, fs.Stats>;
-/** By inode: the bytes of a file, or what a directory has. */
+/** Last synced state by inode: the content of a file, or the entries of a directory. */
 const saved = new Map<number, Saved>();
 
 function save(file: number): void {
@@ -46,10 +49,10 @@ const named = (text: string): ByteString => text as ByteString;
 let folders = 0;
 
 function begin(): { readonly tree: Tree; readonly changes: Changes; readonly afterCut: () => Tree } {
-  saved.clear(); // inodes of files that are gone are used again
+  saved.clear(); // inode numbers of deleted files are reused
   const folder = join(top, String(folders++));
   const tree = createTree({ ...dated(madeVersion(START, 1_700_000_000_000)), changes: folder });
-  if (tree.changes === null) throw new Error("it was opened for changes");
+  if (tree.changes === null) throw new Error("the tree must be writable");
   const afterCut = (): Tree => {
     const left = join(top, String(folders++));
     restore(fs.statSync(folder), left);
@@ -71,7 +74,7 @@ async function contentOf(tree: Tree): Promise<Readonly<Record<string, string>>> 
   return all;
 }
 
-test("a synced file is there with its bytes and under its name", async () => {
+test("a synced file keeps its content and its name after a power cut", async () => {
   const { changes, afterCut } = begin();
   const ino = put(changes, "new", "first");
   changes.sync(ino);
@@ -82,7 +85,7 @@ test("a synced file is there with its bytes and under its name", async () => {
   expect(await contentOf(afterCut())).toEqual({ old: "first and second" });
 });
 
-test("a file that was put in the place of another one is the old or the new one", async () => {
+test("a file replaced by a rename has either its old or its new content after a power cut", async () => {
   const { changes, afterCut } = begin();
   put(changes, "old.tmp", "saved without a sync");
   changes.rename(
@@ -95,7 +98,7 @@ test("a file that was put in the place of another one is the old or the new one"
   expect(await contentOf(afterCut())).toEqual({ old: "saved without a sync", other: "synced" });
 });
 
-test("a synced file is there until its removal is, however many others go meanwhile", async () => {
+test("a synced file survives until its deletion is durable, which many later deletions eventually force", async () => {
   const { changes, afterCut } = begin();
   changes.sync(put(changes, "kept", "kept"));
   changes.removeFile(ROOT, named("kept"));
@@ -107,7 +110,7 @@ test("a synced file is there until its removal is, however many others go meanwh
   expect(await contentOf(afterCut())).toEqual({ old: "of the version" });
 });
 
-test("what an earlier process has written is synced, too", async () => {
+test("a sync also covers data written by a previous process", async () => {
   const folder = join(top, "earlier");
   const version = () => dated(madeVersion(START, 1_700_000_000_000));
   const first = createTree({ ...version(), changes: folder });

@@ -1,4 +1,7 @@
-/** What a mounted directory shows after an upload that has merged its changes with those of others, and what open files can do then. */
+/**
+ * Tests the content of a mount after an upload has merged its changes with those of other clients, and the effect on
+ * open files.
+ */
 import * as fs from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -25,7 +28,7 @@ const named = (text: string): ByteString => text as ByteString;
 
 function opened(): { readonly tree: Tree; readonly changes: Changes } {
   const tree = createTree({ ...dated(madeVersion(START, SIGNED_MS)), changes: join(top, String(folders++)) });
-  if (tree.changes === null) throw new Error("it was opened for changes");
+  if (tree.changes === null) throw new Error("the tree must be writable");
   return { tree, changes: tree.changes };
 }
 
@@ -49,7 +52,7 @@ function errnoOf(run: () => unknown): string {
   }
 }
 
-test("after a merge, a file that was written with its old text has the text of the servers", async () => {
+test("a file rewritten with identical content takes the servers' content after a merge", async () => {
   const { tree, changes } = opened();
   const [rates, log] = [known(tree, "rates"), known(tree, "log")];
   changes.write(rates, 0, Buffer.from("1.08"));
@@ -64,7 +67,7 @@ test("after a merge, a file that was written with its old text has the text of t
   tree.close();
 });
 
-test("after a merge, files have the time of their last change", () => {
+test("unmerged files keep their local mtime after a merge, and merged ones get the new version's", () => {
   const { tree, changes } = opened();
   for (const name of ["log", "rates", "folder"]) known(tree, name);
   changes.write(tree.find(ROOT, named("log")).ino, 0, Buffer.from("LOG"));
@@ -82,7 +85,7 @@ test("after a merge, files have the time of their last change", () => {
 });
 
 test.each(["settle", "discard"] as const)(
-  "a program whose open file was replaced by a %s is told so, and can still read",
+  "an open file replaced by a %s fails writes with ESTALE, but stays readable",
   async (how) => {
     const { tree, changes } = opened();
     const log = known(tree, "log");
@@ -105,7 +108,7 @@ test.each(["settle", "discard"] as const)(
   },
 );
 
-test("a file that a program removed while it is open goes on, also after an upload", async () => {
+test("an open file that was deleted stays readable and writable after an upload", async () => {
   const { tree, changes } = opened();
   const log = known(tree, "log");
   changes.removeFile(ROOT, named("log"));
@@ -118,7 +121,7 @@ test("a file that a program removed while it is open goes on, also after an uplo
   tree.close();
 });
 
-test("two names of one file lead to two files after an upload, and the system is told", async () => {
+test("splits hard links into separate files after an upload, and invalidates the affected name", async () => {
   const { tree, changes } = opened();
   const log = known(tree, "log");
   expect(changes.addName(log, ROOT, named("copy"))).toMatchObject({ ino: log, names: 2 });

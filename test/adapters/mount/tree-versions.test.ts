@@ -1,4 +1,4 @@
-/** A mounted directory without changes: names, numbers, bytes, and how it moves on to another version. */
+/** Tests a read-only mount: names, inode numbers, content, and switching to another version. */
 import { expect, test } from "vitest";
 import { ErrnoError } from "../../../adapters/disk/libc.ts";
 import { type Ino, ROOT } from "../../../adapters/mount/file-system.ts";
@@ -42,7 +42,7 @@ function errnoOf(run: () => unknown): string {
   return "none";
 }
 
-test("a directory is listed in the order of the names' bytes, with attributes", () => {
+test("lists a directory in bytewise name order, with attributes", () => {
   const tree = createTree({ ...dated(madeVersion(FIRST, SIGNED_MS)), changes: null });
   const listed = tree.list(ROOT);
   expect(listed.map((each) => `${each.name} ${each.attributes.kind} ${each.attributes.size}`)).toEqual([
@@ -66,7 +66,7 @@ test("a directory is listed in the order of the names' bytes, with attributes", 
   expect(tree.list(find(tree, "a0"))).toEqual([]);
 });
 
-test.each([false, true])("any part of a file has its bytes (blocks come later: %s)", async (late) => {
+test.each([false, true])("reads any byte range of a file (asynchronous blocks: %s)", async (late) => {
   const version = madeVersion(FIRST, SIGNED_MS, late);
   const tree = createTree({ ...dated(version), changes: null });
   const big = find(tree, "big");
@@ -90,7 +90,7 @@ test.each([false, true])("any part of a file has its bytes (blocks come later: %
   expect(await textOf(tree, find(tree, "a/inner/\xff"))).toBe("byte");
 });
 
-test("what cannot be is refused with the system's errors", () => {
+test("rejects invalid operations with the same errno as Linux", () => {
   const tree = createTree({ ...dated(madeVersion(FIRST, SIGNED_MS)), changes: null });
   const [file, directory, link] = [find(tree, "big"), find(tree, "a"), find(tree, "link")];
   expect(tree.targetOf(link)).toBe("a/x");
@@ -111,7 +111,7 @@ const SECOND: Readonly<Record<string, Made>> = {
   link: { target: "elsewhere" },
 };
 
-test("after a change of version, equal files keep their number and time, and others are new", async () => {
+test("unchanged files keep their inode number and mtime across a version switch, and changed files get new ones", async () => {
   const [first, second] = [madeVersion(FIRST, SIGNED_MS), madeVersion(SECOND, SIGNED_MS + 60_000)];
   const tree = createTree({ ...dated(first), changes: null });
   const paths = ["a", "a-b", "a/x", "a/inner", "a/inner/\xff", "big", "link", "a0"];
@@ -128,7 +128,7 @@ test("after a change of version, equal files keep their number and time, and oth
   expect(outdated.names.map((each) => each.name).toSorted()).toEqual(["a-b", "a0", "inner", "link", "\xff"]);
   expect(outdated.directories).toContain(number("a"));
 
-  // What the system knows of the old version stays what it was, until it is forgotten.
+  // Inodes of the old version stay readable until Linux forgets them.
   expect(await textOf(tree, number("a-b"))).toBe("dash");
   expect(await textOf(tree, number("a/inner/\xff"))).toBe("byte");
   expect(tree.targetOf(number("link"))).toBe("a/x");
@@ -142,7 +142,7 @@ test("after a change of version, equal files keep their number and time, and oth
   expect(second.isClosed).toBe(true);
 });
 
-test("a directory has another time in each version, so that the system lists it again", () => {
+test("gives a directory a different mtime in each version, so that Linux lists it again", () => {
   const tree = createTree({ ...dated(madeVersion(FIRST, SIGNED_MS)), changes: null });
   const times = [SECOND, FIRST, SECOND].map((root) => {
     tree.show(dated(madeVersion(root, SIGNED_MS)));
@@ -151,7 +151,7 @@ test("a directory has another time in each version, so that the system lists it 
   expect(new Set(times).size).toBe(3);
 });
 
-test("a version is closed at once when the system knows nothing of it", () => {
+test("closes the old version immediately when Linux references none of its inodes", () => {
   const first = madeVersion(FIRST, SIGNED_MS);
   const tree = createTree({ ...dated(first), changes: null });
   const ino = find(tree, "a-b");
@@ -162,7 +162,7 @@ test("a version is closed at once when the system knows nothing of it", () => {
   expect(first.isClosed).toBe(true);
 });
 
-test("an equal file is known by one number through many versions", () => {
+test("an unchanged file keeps its inode number across many versions while Linux references it", () => {
   const tree = createTree({ ...dated(madeVersion(FIRST, SIGNED_MS)), changes: null });
   const [directory, file] = [find(tree, "a"), find(tree, "a/x")];
   tree.learnt(file);

@@ -1,4 +1,7 @@
-/** What else a changed file has is fetched with its first change, so that it can be read when the servers do not have it any more. */
+/**
+ * Tests that the first write to a file prefetches the rest of it, so that the file stays readable after the servers
+ * drop its version.
+ */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -10,8 +13,8 @@ import type { ByteString } from "../../../kernel/text.ts";
 import { dated, madeVersion } from "./made-version.ts";
 
 test.each([
-  ["a small one whole, once", 100, [0, 1, 2, 3, 4, 5, 6]],
-  ["of a large one nothing", 17 * 1024 * 1024, []],
+  ["prefetches a small file once, on its first write", 100, [0, 1, 2, 3, 4, 5, 6]],
+  ["does not prefetch a large file when it is written", 17 * 1024 * 1024, []],
 ])("%s", (_, size, blocks) => {
   const changes = mkdtempSync(join(tmpdir(), "ciruela-whole-"));
   const blockBytes = size > 100 ? 1024 * 1024 : 16;

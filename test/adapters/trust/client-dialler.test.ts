@@ -1,4 +1,7 @@
-/** Which servers a client believes, what it keeps of them, and what it proves, with real TLS sessions. */
+/**
+ * Tests the client's TLS dialler with real sessions: which servers it trusts, how it maintains `known_clusters`, and
+ * how it authenticates the user.
+ */
 import { generateKeyPairSync, type KeyObject, sign, verify } from "node:crypto";
 import { once } from "node:events";
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
@@ -45,7 +48,7 @@ async function listen(server: Server): Promise<Address> {
   return `127.0.0.1:${(server.address() as AddressInfo).port}` as Address;
 }
 
-/** Shows the key that is asked for, else its first one. */
+/** Starts a TLS server that presents the key requested through SNI, or else its first key. */
 async function serverWith(...keys: readonly ClusterKey[]) {
   const accepted: TLSSocket[] = [];
   const contexts = new Map<string, ReturnType<typeof createSecureContext>>();
@@ -98,7 +101,7 @@ function client(more: Partial<ClientTrust> = {}) {
 
 const knownText = (): string => readFileSync(join(folder, "a", "known_clusters"), "utf8");
 
-test("a first connection is in plain until the server wants TLS; its key is told and kept, and later only TLS is spoken", async () => {
+test("connects in plaintext until the server requires TLS, then reports and pins its key and uses only TLS", async () => {
   const { address } = await serverWith(one, two);
   const first = client();
   expect(first.dialler.wantsTls(address, false)).toBe(false);
@@ -118,12 +121,12 @@ test("a first connection is in plain until the server wants TLS; its key is told
   expect(later.news).toEqual([]);
 });
 
-test("a server with another key than the known one is refused and gets no proof", async () => {
+test("rejects a server whose key differs from the pinned one, and sends it no proof", async () => {
   const { address, accepted } = await serverWith(other);
   const host = `node:${address.split(":")[1]}`;
   const known = readKnownClusters(join(folder, "a", "known_clusters"));
   known.keep(host, [one.id]);
-  const late = client({ keys: () => Promise.reject(new Error("no key is asked for")) });
+  const late = client({ keys: () => Promise.reject(new Error("no signing key should be requested")) });
   await expect(late.open(address)).rejects.toThrow(other.id);
   await expect(late.open(address)).rejects.toThrow(other.id);
   expect(late.news).toEqual([{ kind: "other_cluster", host, key: other.id, expected: "known" }]);
@@ -135,7 +138,7 @@ test("a server with another key than the known one is refused and gets no proof"
   expect(named.news).toEqual([{ kind: "other_cluster", host, key: other.id, expected: "named" }]);
 });
 
-test("a server that another one names has to be of the same cluster; a second cluster may be met where several are named", async () => {
+test("rejects a discovered server of another cluster, unless the command targets several clusters", async () => {
   const [first, second] = [await serverWith(one), await serverWith(other)];
   const { dialler, open, news } = client();
   await open(first.address);
@@ -149,7 +152,7 @@ test("a server that another one names has to be of the same cluster; a second cl
   expect(both.news).toMatchObject([{ kind: "new_cluster", key: other.id }]);
 });
 
-test("a rotation breaks no client that has met a server meanwhile", async () => {
+test("follows a key rotation when it contacts a server during the rotation", async () => {
   const before = await serverWith(one, two);
   const after = await serverWith(two);
   const host = "node:1";
@@ -161,15 +164,15 @@ test("a rotation breaks no client that has met a server meanwhile", async () => 
   await later.open(after.address);
   later.dialler.acceptsKeys?.(after.address, two.id);
   expect([later.news, knownText()]).toEqual([[], `${REPLACED}${host} ${two.id}\n`]);
-  // A script that names the key of before: the file knows which one has come after it.
+  // A script may still name the old key: `known_clusters` records its successor.
   await client({ named: [one.id] }).open(after.address);
-  // A server that is not believed teaches nothing, nor does text that is no fingerprint.
+  // The client ignores key lists that share no trusted key or that contain an invalid fingerprint.
   later.dialler.acceptsKeys?.(after.address, other.id);
   later.dialler.acceptsKeys?.(after.address, `${two.id} x`);
   expect(knownText()).not.toContain(other.id);
 });
 
-test("a rotation breaks no client that meets one server during it, and another one only afterwards", async () => {
+test("applies a key rotation learnt from one server to the other servers of the cluster", async () => {
   const before = await serverWith(one);
   const during = await serverWith(one, two);
   const after = await serverWith(two);
@@ -185,7 +188,7 @@ test("a rotation breaks no client that meets one server during it, and another o
   await at("node:2").open(after.address);
 });
 
-test("a removed key is believed nowhere, and no server brings it back; --cluster never goes back to it", async () => {
+test("never trusts a removed key again, even if a server announces it, and --cluster never falls back to it", async () => {
   const [stolen, during, after] = [await serverWith(one), await serverWith(two, one), await serverWith(two)];
   const at = (host: string, more: Partial<ClientTrust> = {}) => client({ hostOf: () => host, ...more });
   async function meet(host: string, address: Address, ...keys: readonly ClusterKey[]): Promise<void> {
@@ -196,7 +199,7 @@ test("a removed key is believed nowhere, and no server brings it back; --cluster
   for (const host of ["node:1", "node:2", "node:5"]) await meet(host, stolen.address, one);
   await meet("node:1", during.address, two, one);
   await expect(at("node:5", { named: [two.id] }).open(stolen.address)).rejects.toThrow(one.id);
-  await meet("node:5", stolen.address, one); // it is only behind, as far as the client knows
+  await meet("node:5", stolen.address, one); // the client assumes that this server is merely behind
   await meet("node:1", after.address, two);
   await meet("node:2", during.address, two, one);
   for (const more of [{}, { named: [two.id] }])
@@ -204,7 +207,7 @@ test("a removed key is believed nowhere, and no server brings it back; --cluster
   await at("node:2", { named: [one.id] }).open(after.address);
 });
 
-test("a server of one cluster cannot claim the key of another one", async () => {
+test("a server of one cluster cannot claim the key of another cluster", async () => {
   const [first, second] = [await serverWith(one), await serverWith(other)];
   const hosts = new Map([
     [first.address, "node:1"],
@@ -218,7 +221,7 @@ test("a server of one cluster cannot claim the key of another one", async () => 
   await expect(client({ hostOf: () => "node:1" }).open(second.address)).rejects.toThrow(other.id);
 });
 
-test("a user signs each session once, with the keys that are at hand, and with all when the server wants another proof", async () => {
+test("signs a session with the unlocked keys first, and with all keys after the server rejects that proof", async () => {
   const { address, accepted } = await serverWith(one);
   const [near, locked] = [pair(), pair()];
   const asked: boolean[] = [];
@@ -247,7 +250,7 @@ test("a user signs each session once, with the keys that are at hand, and with a
   expect(news[1]).toMatchObject({ kind: "key_not_allowed" });
 });
 
-test("a server in plain is not spoken to where TLS is expected, and a missing one is only missing", async () => {
+test("reports a plaintext server where TLS is expected, but not a server that refuses the connection", async () => {
   const plain = await listen(createPlain((socket) => socket.end("HTTP/1.1 400 Bad Request\r\n\r\n")));
   const ending = await listen(createPlain((socket) => socket.destroy()));
   const { open, news, dialler } = client({ named: [one.id] });
@@ -260,7 +263,7 @@ test("a server in plain is not spoken to where TLS is expected, and a missing on
   ]);
 });
 
-test("without a home directory, or where nothing can be written, a client works and says so", async () => {
+test("connects with a warning when there is no home directory or known_clusters is unusable", async () => {
   const { address } = await serverWith(one);
   const homeless = client({ known: readKnownClusters(knownClustersFile({})) });
   await homeless.open(address);
@@ -272,7 +275,7 @@ test("without a home directory, or where nothing can be written, a client works 
   expect(stuck.news).toMatchObject([{ kind: "new_cluster", why: "not readable (ENOTDIR)" }]);
 });
 
-test("other lines of the file stay, and a damaged line believes no server", async () => {
+test("preserves other lines of known_clusters, and trusts no key for a host whose line is corrupted", async () => {
   const file = join(folder, "known_clusters");
   writeFileSync(file, `# of the office\nnode:1 ${one.id}\r\nnode:2 SHA256:x\n`);
   const known = readKnownClusters(file);
@@ -289,7 +292,7 @@ test("other lines of the file stay, and a damaged line believes no server", asyn
   expect(readFileSync(file, "utf8")).toBe(`# of the office\nnode:2 SHA256:x\nnode:1 ${two.id}\n`);
 });
 
-describe("known_clusters as people write it", () => {
+describe("manually edited known_clusters", () => {
   const knownOf = (text: string | Buffer) => {
     mkdirSync(join(folder, "a"), { recursive: true });
     writeFileSync(join(folder, "a", "known_clusters"), text);
@@ -313,23 +316,23 @@ describe("known_clusters as people write it", () => {
     ["https://node1:24783/ KEY", "node1:24783"],
     ["\ufeff node1:24783\u00a0KEY\r", "node1:24783"],
     [`node1:24783 KEY # was ${two.id}`, "node1:24783"],
-  ])("%j names the key of %s", (line, host) => {
+  ])("the line %j pins the key of %s", (line, host) => {
     const known = knownOf(`${line.replace("KEY", one.id)}\n`);
     expect([known.keysOf(host), known.keysOf("node2:24783"), known.problem]).toEqual([[one.id], null, null]);
   });
 
-  test("a line with a port is for that port alone", () => {
+  test("a line with a port applies only to that port", () => {
     expect(knownOf(`node1:1 ${one.id}\n`).keysOf("node1:2")).toBeNull();
   });
 
   test.each([
-    ["UTF-16", Buffer.from(`\ufeffnode:1 ${other.id}\r\n`, "utf16le"), /:1:1: encoded as UTF-16/],
-    ["a pattern", `\n*.example.org ${other.id}\n`, /:2:1: invalid host in this line/],
+    ["UTF-16 text", Buffer.from(`\ufeffnode:1 ${other.id}\r\n`, "utf16le"), /:1:1: encoded as UTF-16/],
+    ["a wildcard pattern", `\n*.example.org ${other.id}\n`, /:2:1: invalid host in this line/],
     ["a hashed host", `|1|abc=|def= ${other.id}\n`, /invalid host in this line/],
-    ["a padded address", `10.0.0.010 ${other.id}\n`, /invalid host in this line/],
-    ["no host", `${other.id}\n`, /invalid host in this line/],
-    ["no blank", `node:1=${other.id}\n`, /invalid host in this line/],
-  ])("with %s no unknown host is believed, and the file stays", async (_, text, says) => {
+    ["an address with leading zeros", `10.0.0.010 ${other.id}\n`, /invalid host in this line/],
+    ["a key without a host", `${other.id}\n`, /invalid host in this line/],
+    ["no space between host and key", `node:1=${other.id}\n`, /invalid host in this line/],
+  ])("trusts no unknown host and leaves the file unchanged when it contains %s", async (_, text, says) => {
     const { address, accepted } = await serverWith(one);
     const { dialler, open } = client({ known: knownOf(text) });
     expect(dialler.wantsTls(address, false)).toBe(true);
@@ -341,8 +344,8 @@ describe("known_clusters as people write it", () => {
     );
   });
 
-  test("any line of a host may fit, and the others teach nothing about its cluster", async () => {
-    const { address } = await serverWith(two, one); // shows a key that no line has, unless it is asked
+  test("accepts a key from any line of a host, and updates only the matching line", async () => {
+    const { address } = await serverWith(two, one); // presents an unknown key unless SNI selects `one`
     const known = knownOf(`node:1 ${other.id}\nfar:1 ${other.id}\nnode:1 ${one.id}\n`);
     const { dialler, open, news } = client({ known, hostOf: () => "node:1" });
     await open(address);
@@ -353,7 +356,7 @@ describe("known_clusters as people write it", () => {
     ]);
   });
 
-  test("a line for several servers forgets a removed key, and keeps its hosts and its note", async () => {
+  test("drops a removed key from a multi-host line, and keeps its hosts and comment", async () => {
     const { address } = await serverWith(two);
     const known = knownOf(`Node,far ${one.id} ${two.id} # office\n`);
     const { dialler, open } = client({ known });
@@ -363,7 +366,7 @@ describe("known_clusters as people write it", () => {
   });
 });
 
-test("the file is below the folder for configurations of the user", () => {
+test("locates known_clusters in the user's XDG configuration directory", () => {
   expect(knownClustersFile({ HOME: "/home/a" })).toBe("/home/a/.config/ciruela/known_clusters");
   expect(knownClustersFile({ HOME: "/home/a", XDG_CONFIG_HOME: "/c" })).toBe("/c/ciruela/known_clusters");
   expect(knownClustersFile({ HOME: "/home/a", XDG_CONFIG_HOME: "c" })).toBe(
@@ -372,7 +375,7 @@ test("the file is below the folder for configurations of the user", () => {
   expect(knownClustersFile({ HOME: "" })).toBeNull();
 });
 
-/** A client whose key is in an agent that takes these times for its signatures, on a fake clock. */
+/** Creates a client whose ssh-agent takes the given times to sign, on a fake clock. */
 function slowAgentClient(...delaysMs: readonly number[]) {
   vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout"] });
   ends.push(() => vi.useRealTimers());

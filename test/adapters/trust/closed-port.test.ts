@@ -1,4 +1,7 @@
-/** What the port of a server answers in each mode, with real sockets. */
+/**
+ * Tests how a server's port responds to plaintext and TLS clients in the mixed and closed security modes, with real
+ * sockets.
+ */
 import { generateKeyPairSync, sign, X509Certificate } from "node:crypto";
 import { once } from "node:events";
 import { request as askSecurely } from "node:https";
@@ -35,7 +38,7 @@ async function open(mode: SecurityMode, keys: readonly ClusterKey[] = [one], ech
   return port;
 }
 
-/** All that the server says to these bytes until it ends the connection. */
+/** Sends the bytes in plaintext, and returns everything received until the server closes the connection. */
 async function sayPlain({ http }: Port, bytes: string | Uint8Array): Promise<string> {
   const socket = connect(splitAddress(http.address));
   let heard = "";
@@ -52,7 +55,7 @@ const UPGRADE =
   "GET / HTTP/1.1\r\nHost: ciruela_internal\r\nOrigin: http://ciruela_internal/\r\nConnection: Upgrade\r\n" +
   "Upgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n";
 
-/** The same within a TLS session. `more` makes headers of it. */
+/** Like `sayPlain`, but over TLS. `text` builds the request, and can derive a proof from the session. */
 async function sayTls({ http }: Port, text: (session: TLSSocket) => string): Promise<string> {
   const { socket } = await connectTls({ address: http.address, localAddress: undefined });
   let heard = "";
@@ -62,12 +65,12 @@ async function sayTls({ http }: Port, text: (session: TLSSocket) => string): Pro
   return heard;
 }
 
-/** Nothing of it says which program answers, in which version, on which machine, or when. */
+/** Checks that a response reveals no product name, version, host name or date. */
 function expectNothingIn(answer: string): void {
   expect(answer).not.toMatch(/ciruela|server:|1\.2\.3|secret-name|date:/i);
 }
 
-test("a closed server tells a plain request nothing but to use TLS", async () => {
+test("a closed server responds to plaintext requests with 426 and reveals nothing else", async () => {
   const port = await open("closed");
   for (const text of [get("/status/"), get("/"), get("/nothing"), get("/metrics"), `${UPGRADE}\r\n`]) {
     const answer = await sayPlain(port, text);
@@ -80,14 +83,14 @@ test("a closed server tells a plain request nothing but to use TLS", async () =>
   expect(port.notes).toEqual([]);
 });
 
-test("a closed server answers probes of its own machine in plain", async () => {
+test("a closed server serves plaintext health probes from its own machine", async () => {
   const port = await open("closed");
   const answer = await sayPlain(port, get("/livez"));
   expect(answer).toMatch(/^HTTP\/1\.1 200 OK\r\n[^]*\r\n\r\nok\n$/);
   expect(answer).not.toMatch(/server:/i);
 });
 
-test("a closed server gives a page for the page token or a proof of the cluster, and for nothing else", async () => {
+test("a closed server serves status pages only with a page token or a proof of the cluster key", async () => {
   const port = await open("closed", [one, two]);
   const basic = (password: string) =>
     `Authorization: Basic ${Buffer.from(`any:${password}`).toString("base64")}\r\n`;
@@ -121,7 +124,7 @@ test("a closed server gives a page for the page token or a proof of the cluster,
   }
 });
 
-test("a closed server opens links for its peers alone", async () => {
+test("a closed server accepts WebSocket connections from peers with its key, and rejects others", async () => {
   const [port, peer, stranger] = [await open("closed"), await open("closed"), await open("closed", [two])];
   peer.links.dial(7 as ConnId, port.http.address);
   stranger.links.dial(8 as ConnId, port.http.address);
@@ -136,7 +139,7 @@ test("a closed server opens links for its peers alone", async () => {
   expect(port.notes.length).toBe(1);
 });
 
-test("long and short frames travel both ways within TLS, and the end is told", async () => {
+test("delivers large and small frames both ways over TLS, and reports the close", async () => {
   const [port, peer] = [await open("closed", [one], true), await open("closed")];
   peer.links.dial(7 as ConnId, port.http.address);
   await until(() => peer.notes.length === 1);
@@ -144,13 +147,13 @@ test("long and short frames travel both ways within TLS, and the end is told", a
   for (const size of sizes) peer.links.send(7 as ConnId, new Uint8Array(size));
   await until(() => peer.notes.length === 1 + sizes.length);
   expect(peer.notes.slice(1)).toEqual(sizes.map((size) => `frame 7 ${size}`));
-  port.links.send(2 as ConnId, new Uint8Array(50_000_000)); // unsent when the link ends
+  port.links.send(2 as ConnId, new Uint8Array(50_000_000)); // still unsent when the connection closes
   port.links.close(2 as ConnId);
   await until(() => peer.notes.length === 2 + sizes.length);
   expect(port.notes.at(-1)).toBe("closed 2 asked");
 });
 
-test("a mixed server speaks both, and a peer that was refused in plain tries again with TLS", async () => {
+test("a mixed server supports plaintext and TLS, and retries with TLS when a peer refuses plaintext", async () => {
   const [closed, mixed] = [await open("closed"), await open("mixed")];
   mixed.links.dial(7 as ConnId, closed.http.address);
   await until(() => mixed.notes.length === 1 && closed.notes.length === 1);
@@ -169,7 +172,7 @@ test("a mixed server speaks both, and a peer that was refused in plain tries aga
   expect(await sayTls(mixed, () => get("/status/"))).toContain("secret-name");
 });
 
-test("pages of closed servers come over TLS, the next ones over the same session", async () => {
+test("fetches status pages of a closed server over TLS, and reuses the session", async () => {
   const [closed, mixed, stranger] = [await open("closed"), await open("mixed"), await open("mixed", [two])];
   const page = (from: Port, tls: boolean) =>
     new Promise<string | null>((done) => {
@@ -181,7 +184,7 @@ test("pages of closed servers come over TLS, the next ones over the same session
   expect([await page(stranger, true), await page(stranger, false)]).toEqual([null, null]);
 });
 
-test("kept connections for pages end with the key that has proved them, at either end", async () => {
+test("closes keep-alive connections when either side removes the key that authenticated them", async () => {
   const [server, asker] = [await open("closed", [one, two]), await open("closed", [one, two])];
   const change = (port: Port, ...keys: readonly ClusterKey[]) =>
     port.keyring.replace({ ...port.keyring.now(), keys });
@@ -204,14 +207,14 @@ test("kept connections for pages end with the key that has proved them, at eithe
   expect(await isAnswered()).toBe(true);
   change(asker, two, one);
   change(server, two);
-  expect(await isAnswered()).toBe(true); // over a new session, with the new key
+  expect(await isAnswered()).toBe(true); // uses a new session with the new key
   await until(() => sockets[0].closed && sockets[1].closed);
   expect(sockets[2].closed).toBe(false);
   change(asker, one);
-  expect(await isAnswered()).toBe(false); // the server has only a key that the asker has removed
+  expect(await isAnswered()).toBe(false); // the requester has removed the server's only key
 });
 
-test("a user with an SSH key proves it, which opens nothing to users that may read nothing", async () => {
+test("verifies a user's SSH key proof, but a closed server rejects a user without read access", async () => {
   const [closed, mixed] = [await open("closed"), await open("mixed")];
   const { publicKey, privateKey } = generateKeyPairSync("ed25519");
   const key = Buffer.from(publicKey.export({ format: "jwk" }).x ?? "", "base64url").toString(
@@ -230,7 +233,7 @@ test("a user with an SSH key proves it, which opens nothing to users that may re
   expect(mixed.proofs).toEqual([{ by: "user", keys: [key] }]);
 });
 
-test("a program gets the certificate of the key that it names, and browsers the one of the operator", async () => {
+test("presents the cluster certificate that SNI selects, and the operator's certificate to browsers", async () => {
   const own = await certificateOf(two);
   const port = await openPort("mixed", [one], own);
   ends.push(() => port.close());
@@ -259,7 +262,7 @@ test("a program gets the certificate of the key that it names, and browsers the 
   ]);
 });
 
-test("a page of the same server may ask it over TLS, and other origins may not", async () => {
+test("accepts same-origin requests over TLS, and rejects other origins", async () => {
   const port = await open("mixed");
   const status = (origin: string) =>
     new Promise<number | undefined>((done, failed) => {
@@ -285,7 +288,7 @@ test("a page of the same server may ask it over TLS, and other origins may not",
   ]).toEqual([200, 403, 403]);
 });
 
-test("garbage, cut handshakes and silence in TLS get no answer that names the server, and others are served", async () => {
+test("reveals nothing to malformed or incomplete TLS handshakes, and keeps serving peers", async () => {
   const port = await open("closed");
   const hello = await helloOf();
   const half = Array.from({ length: 100 }, () => {
@@ -301,17 +304,17 @@ test("garbage, cut handshakes and silence in TLS get no answer that names the se
     Buffer.from([22, 0, 0, 0, 0, 0, 0]),
   ]) {
     const answer = await sayPlain(port, bytes);
-    expect(answer.length).toBeLessThan(10); // an alert
+    expect(answer.length).toBeLessThan(10); // only a TLS alert
     expectNothingIn(answer);
   }
   const peer = await open("closed");
   peer.links.dial(7 as ConnId, port.http.address);
   await until(() => peer.notes.length === 1);
   expect(peer.notes).toEqual(["open 7 dialled cluster"]);
-  await until(() => half.every(({ closed }) => closed)); // each handshake has a deadline
+  await until(() => half.every(({ closed }) => closed)); // incomplete handshakes time out
 }, 20_000);
 
-/** The first bytes of a real client. */
+/** Captures the ClientHello of a real TLS client. */
 async function helloOf(): Promise<Buffer> {
   const { createServer } = await import("node:net");
   const server = createServer();

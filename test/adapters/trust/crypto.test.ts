@@ -1,4 +1,6 @@
-/** Keys, seals, certificates and proofs of a cluster, with real TLS sessions. */
+/**
+ * Tests the cryptography derived from the cluster key: key files, datagram encryption, certificates and session proofs.
+ */
 import { createServer, connect, type TLSSocket } from "node:tls";
 import { once } from "node:events";
 import { X509Certificate } from "node:crypto";
@@ -20,7 +22,7 @@ import type { AddressInfo } from "node:net";
 const one = clusterKeyOf(Buffer.alloc(32, 1));
 const two = clusterKeyOf(Buffer.alloc(32, 2));
 
-test("a key file has its keys in order, whatever its ends of lines and comments are", () => {
+test("parses the keys of cluster.key in order, ignoring line endings and comments", () => {
   const text = `# of two sites\r\n\r\n${printClusterKey(two.secret, "next year")}\r\n  ${printClusterKey(one.secret)}`;
   const { keys, problems } = parseClusterKeys("cluster.key", Buffer.from(`\ufeff${text}`));
   expect(problems).toEqual([]);
@@ -34,13 +36,13 @@ test.each([
   [printClusterKey().replace("key-1", "key-2"), "unsupported key type"],
   [printClusterKey().slice(0, -9), "not a cluster key"],
   [Array.from({ length: CLUSTER_KEYS_MAX + 1 }, () => printClusterKey()).join(""), "keep at most"],
-])("a wrong key file has no key and one reason: %j", (text, reason) => {
+])("returns no keys and one error for the invalid key file %j", (text, reason) => {
   const { keys, problems } = parseClusterKeys("cluster.key", Buffer.from(text));
   expect(keys).toEqual([]);
   expect(problems.map(({ what, mend }) => `${what}: ${mend}`)).toEqual([expect.stringContaining(reason)]);
 });
 
-test("a sealed datagram opens with any key of the file, and with no other", () => {
+test("decrypts a datagram encrypted with any of the receiver's keys, and with no other key", () => {
   const bytes = Buffer.from("a packet");
   const sender = createSealer(() => [two, one]);
   const [first, second] = [sender.seal(bytes), sender.seal(bytes)];
@@ -53,7 +55,7 @@ test("a sealed datagram opens with any key of the file, and with no other", () =
   expect(createSealer(() => [one]).open(first)).toBeNull();
 });
 
-test("a run that begins to use another key is understood, and a removed key is not", () => {
+test("decrypts datagrams after the sender switches keys, but not once the receiver removes that key", () => {
   let keys = [one, two];
   let accepted = [one, two];
   const [sender, receiver] = [createSealer(() => keys), createSealer(() => accepted)];
@@ -64,7 +66,7 @@ test("a run that begins to use another key is understood, and a removed key is n
   expect(receiver.open(sender.seal(Buffer.from("a")))).toBeNull();
 });
 
-test("a datagram that was changed or cut anywhere does not open", () => {
+test("rejects a datagram that is modified or truncated at any byte", () => {
   const sealed = createSealer(() => [one]).seal(Buffer.from("some words of a packet"));
   const receiver = createSealer(() => [one]);
   fc.assert(
@@ -82,7 +84,7 @@ test("a datagram that was changed or cut anywhere does not open", () => {
   );
 });
 
-test("both ends of a TLS session make the same proof, which no other session takes", async () => {
+test("both ends of a TLS session derive the same proof, which is invalid for any other session", async () => {
   const { chain, privateKey } = await certificateOf(one);
   expect(new X509Certificate(chain).checkIssued(new X509Certificate(chain))).toBe(true);
   const accepted: TLSSocket[] = [];
@@ -106,7 +108,7 @@ test("both ends of a TLS session make the same proof, which no other session tak
   server.close();
   const [first, second] = materials as [Buffer, Buffer];
   const claimed = parseProof(clusterProof(one, first));
-  if (claimed?.by !== "cluster") throw new Error("no claim of a cluster");
+  if (claimed?.by !== "cluster") throw new Error("expected a cluster proof");
   expect(claimed.key).toBe(one.id);
   expect(holdsMac(one, first, claimed.mac)).toBe(true);
   expect(holdsMac(one, second, claimed.mac)).toBe(false);

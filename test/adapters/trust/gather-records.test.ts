@@ -1,4 +1,4 @@
-/** TLS records on their way to the framing of links. */
+/** Tests that decrypted TLS records are coalesced into larger chunks before WebSocket framing. */
 import { Readable } from "node:stream";
 import { expect, test } from "vitest";
 import { gatherRecords, PART_BYTES_MAX } from "../../../adapters/net/gather-records.ts";
@@ -6,7 +6,7 @@ import { ownBufferOf, SHARED_BYTES_MAX } from "../../../adapters/net/own-frame.t
 
 const RECORD_BYTES = 16_384;
 
-test("records come together, in order, and no frame in a part counts as alone", async () => {
+test("coalesces TLS records in order, and never treats a slice of a chunk as owning its buffer", async () => {
   const session = new Readable({ read() {} });
   gatherRecords(session);
   const parts: Buffer[] = [];

@@ -1,4 +1,4 @@
-/** Which answers tell a client the keys of a cluster. */
+/** Tests that a client accepts announcements of cluster keys only over TLS. */
 import { once } from "node:events";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
@@ -10,7 +10,7 @@ import { CLUSTERS_HEADER, type Dialler } from "../../../adapters/trust/dialler.t
 import type { Address, ConnId } from "../../../kernel/ids.ts";
 import { until } from "../until.ts";
 
-test("a client learns no key from an answer in plain", async () => {
+test("ignores cluster keys announced in a plaintext response", async () => {
   const server = createServer((_, response) => {
     response.setHeader(CLUSTERS_HEADER, "SHA256:forged");
     response.end("{}");
@@ -25,7 +25,7 @@ test("a client learns no key from an answer in plain", async () => {
     wantsTls: () => false,
     plainRefused: () => false,
     acceptsKeys: (_, keys) => heard.push(keys),
-    open: () => Promise.reject(new Error("no TLS is wanted")),
+    open: () => Promise.reject(new Error("TLS must not be used")),
   };
   let isOpen = false;
   const links = createWebSocketLinks({

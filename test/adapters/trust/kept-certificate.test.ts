@@ -1,3 +1,7 @@
+/**
+ * Tests the self-signed certificate that a server stores in its database: contents, reuse, renewal and the expiry
+ * metric.
+ */
 import { X509Certificate } from "node:crypto";
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -24,14 +28,14 @@ beforeEach(() => {
 });
 afterEach(() => rmSync(db, { recursive: true, force: true }));
 
-/** The certificate of a server that starts now, once it is in the database. */
+/** Simulates a server start, and returns its certificate once that has been written to the database. */
 async function started(key = one): Promise<string> {
   const { chain } = await keepCertificate(db, () => wall).of(key);
   await until(() => existsSync(file) && readFileSync(file, "utf8").trim() === chain.trim());
   return chain;
 }
 
-test("a certificate has what browsers ask for, and shares neither serial number nor issuer with another one", async () => {
+test("generates a certificate that browsers accept, with a unique serial number and issuer", async () => {
   const made = async () => new X509Certificate((await certificateOf(one, START)).chain);
   const [own, other] = [await made(), await made()];
   expect([own.subjectAltName, own.keyUsage, own.ca]).toEqual(["DNS:ciruela.invalid", [SERVER_AUTH], false]);
@@ -43,7 +47,7 @@ test("a certificate has what browsers ask for, and shares neither serial number 
   expect(own.issuer).not.toBe(other.issuer);
 });
 
-test("it stays over restarts until the key changes, and the file has no private key", async () => {
+test("reuses the certificate across restarts until the key changes, and stores no private key", async () => {
   const first = await started();
   wall += 360 * DAY_MS;
   expect(await started()).toBe(first);
@@ -52,9 +56,9 @@ test("it stays over restarts until the key changes, and the file has no private 
 });
 
 test.each([
-  ["its year has ended", 364],
+  ["the old one expires", 364],
   ["the clock was set back", -3],
-])("a running server makes one new certificate when %s", async (_, days) => {
+])("a running server generates exactly one new certificate when %s", async (_, days) => {
   const kept = keepCertificate(null, () => wall);
   const first = await kept.of(one);
   wall += days * DAY_MS;
@@ -65,7 +69,7 @@ test.each([
   expect([Date.parse(validFrom) < wall, wall < Date.parse(validTo)]).toEqual([true, true]);
 });
 
-test("a damaged file is replaced, and a folder in its place stops nothing", async () => {
+test("replaces a corrupted certificate file, and tolerates a directory in its place", async () => {
   const first = await started();
   writeFileSync(file, first.slice(0, 300));
   expect(await started()).not.toBe(first);
@@ -73,10 +77,10 @@ test("a damaged file is replaced, and a folder in its place stops nothing", asyn
   mkdirSync(file);
   const { chain } = await keepCertificate(db, () => wall).of(one);
   expect(new X509Certificate(chain).checkPrivateKey(one.privateKey)).toBe(true);
-  await until(() => existsSync(`${file}.new`)); // or it would be made while the folder is removed
+  await until(() => existsSync(`${file}.new`)); // otherwise the write would race with the clean-up
 });
 
-test("the metric has the end of the certificate that browsers get, or that of an issuer which ends before it", async () => {
+test("the expiry metric reports the earliest expiry in the chain that browsers receive", async () => {
   const authority = await makeCertificate("authority", { days: 10 });
   const own = await makeCertificate("n1", { issuer: authority, days: 90 });
   const certificate = { chain: own.certificate + authority.certificate, privateKey: own.key };

@@ -1,4 +1,4 @@
-/** A TLS session stays for the next page: neither side loses a request when one follows closely on the other. */
+/** Tests HTTP keep-alive over TLS: neither side may lose a request that closely follows the previous one. */
 import { once } from "node:events";
 import { createServer, type ServerResponse } from "node:http";
 import { type AddressInfo, connect, type Socket } from "node:net";
@@ -15,7 +15,10 @@ import type { Address } from "../../../kernel/ids.ts";
 import { one } from "./port.ts";
 
 const PAGES = 5;
-/** Asks for the next page as soon as one has ended, and tells how many came. It runs while the server is busy. */
+/**
+ * Worker script that sends each request as soon as the previous response ends, and reports the number of responses. It
+ * keeps running while the server's thread is blocked.
+ */
 const READER = `
 const { parentPort, workerData } = require("node:worker_threads");
 const socket = require("node:tls").connect({ ...workerData, rejectUnauthorized: false });
@@ -31,7 +34,7 @@ socket.on("data", (part) => {
 const standStill = (ms: number): void =>
   void Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
 
-test("a busy server answers a request that comes before it has noticed that its last answer is out", async () => {
+test("a busy server serves a request that arrives before it notices that the previous response was sent", async () => {
   const keyring = createKeyring({ mode: "mixed", keys: [one], certificate: null });
   const http = await openHttpServer({
     host: "127.0.0.1",
@@ -39,8 +42,8 @@ test("a busy server answers a request that comes before it has noticed that its 
     version: "1.2.3",
     ownNames: () => new Set(),
     page() {
-      standStill(30); // so the next page waits, and is sent from a timer
-      process.nextTick(standStill, 30); // the system gives the processor to the reader
+      standStill(30); // forces the next page to be queued and sent from a timer
+      process.nextTick(standStill, 30); // lets the reader thread run first
       return {};
     },
     pageFailed: () => {},
@@ -52,7 +55,7 @@ test("a busy server answers a request that comes before it has noticed that its 
   expect(await once(reader, "message")).toEqual([PAGES]);
 });
 
-test("a request that has waited for a session is repeated when the server closes that session", async () => {
+test("retries a request that was queued for a session when the server closes that session", async () => {
   const served = new Set<Socket>();
   const held: ServerResponse[] = [];
   const server = createServer(({ socket }, response) => {
@@ -74,7 +77,7 @@ test("a request that has waited for a session is repeated when the server closes
     new Promise((done) => pages.get(`127.0.0.1:${port}` as Address, "/", (body) => done(body?.length)));
   const first = [get(), get()];
   while (held.length < 2) await once(server, "request");
-  const waiting = get(); // there are as many sessions as there may be
+  const waiting = get(); // queued, because the session limit is reached
   for (const response of held) response.end("{}");
   expect(await Promise.all([...first, waiting])).toEqual([2, 2, 2]);
 });

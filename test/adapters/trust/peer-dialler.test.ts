@@ -1,4 +1,4 @@
-/** TLS sessions between servers of one cluster, with real sockets. */
+/** Tests TLS sessions between servers of one cluster, with real sockets. */
 import { once } from "node:events";
 import { type AddressInfo, createServer as createPlain, type Server, type Socket } from "node:net";
 import { createServer, type TLSSocket } from "node:tls";
@@ -45,7 +45,7 @@ async function serverWith(key: ClusterKey) {
 const dialler = (...keys: ClusterKey[]) =>
   createPeerDialler(createKeyring({ mode: "mixed", keys, certificate: null }));
 
-test("a server names its first key and proves the one that its peer has shown", async () => {
+test("requests its first key through SNI, and proves possession of the key that the peer presents", async () => {
   const { address, names, accepted } = await serverWith(one);
   const session = await dialler(two, one).open(address, "127.0.0.3");
   ends.push(() => session.socket.destroy());
@@ -55,18 +55,18 @@ test("a server names its first key and proves the one that its peer has shown", 
   const [socket] = accepted as [TLSSocket];
   expect(socket.remoteAddress).toBe("127.0.0.3");
   const claimed = parseProof(session.proof ?? undefined);
-  if (claimed?.by !== "cluster") throw new Error("no claim of a cluster");
+  if (claimed?.by !== "cluster") throw new Error("expected a cluster proof");
   expect([claimed.key, holdsMac(one, materialOf(socket), claimed.mac)]).toEqual([one.id, true]);
 });
 
-test("a server with another key is not believed, and gets no proof", async () => {
+test("rejects a peer with an unknown key, and sends it no proof", async () => {
   const { address, heard, ended } = await serverWith(one);
   await expect(dialler(two).open(address, undefined)).rejects.toThrow(one.id);
   await until(() => ended() === 1);
   expect(heard).toEqual([]);
 });
 
-test("a server that ends, refuses or speaks no TLS gives a reason", async () => {
+test("fails with an error when the peer closes, refuses the connection or does not support TLS", async () => {
   const address = await listen(createPlain((socket) => socket.end("HTTP/1.1 400 Bad Request\r\n\r\n")));
   await expect(dialler(one).open(address, undefined)).rejects.toThrow();
   const ending = await listen(createPlain((socket) => socket.destroy()));
@@ -74,7 +74,7 @@ test("a server that ends, refuses or speaks no TLS gives a reason", async () => 
   await expect(dialler(one).open("127.0.0.1:1" as Address, undefined)).rejects.toThrow("ECONNREFUSED");
 });
 
-test("TLS is for peers that are known to speak it, and for all in a closed cluster", () => {
+test("uses TLS for peers known to support it in mixed mode, and for all peers in closed mode", () => {
   const address = "127.0.0.1:1" as Address;
   const asked = (mode: "mixed" | "closed", wanted: boolean) =>
     createPeerDialler(createKeyring({ mode, keys: [one], certificate: null })).wantsTls(address, wanted);

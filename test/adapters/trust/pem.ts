@@ -1,4 +1,4 @@
-/** Certificates with chosen dates and issuers, as an operator's authority makes them. */
+/** Generates test certificates with chosen dates and issuers, like those from an operator's CA. */
 // oxlint-disable-next-line import/no-unassigned-import -- the library beside it asks for the global `Reflect.getMetadata`
 import "reflect-metadata";
 import { webcrypto } from "node:crypto";
@@ -16,11 +16,11 @@ export type Made = {
 
 export type Wishes = {
   readonly issuer?: Made;
-  /** From now on; negative: expired. */
+  /** Days from now until expiry. A negative value gives an expired certificate. */
   readonly days?: number;
-  /** Days since it was made. */
+  /** Days since the certificate was issued. */
   readonly age?: number;
-  /** Another certificate for the same name and key, as when authorities sign each other. */
+  /** Reuses the key pair of this certificate, to produce a cross-signed one. */
   readonly again?: Made;
 };
 

@@ -1,4 +1,7 @@
-/** The port of one server with links and pages, as the daemon puts them together, but without a machine behind. */
+/**
+ * Test fixture: a server's HTTP listener, WebSocket transport and HTTP client, wired together as in the daemon but
+ * without a state machine.
+ */
 import { type HttpServer, openHttpServer } from "../../../adapters/net/http-server.ts";
 import { createPages } from "../../../adapters/net/pages.ts";
 import { createWebSocketLinks, type WebSocketLinks } from "../../../adapters/net/websocket.ts";
@@ -20,10 +23,10 @@ export type Port = {
   readonly links: WebSocketLinks;
   readonly pages: Pages;
   readonly keyring: Keyring;
-  /** What has happened to links. */
+  /** Log of connection events: opens, frames and closes. */
   readonly notes: string[];
   readonly proofs: Proof[];
-  /** TLS sessions that this side has begun. */
+  /** Returns the number of TLS sessions that this side has dialled. */
   sessions(): number;
   close(): Promise<void>;
 };

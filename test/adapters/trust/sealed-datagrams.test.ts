@@ -1,4 +1,4 @@
-/** Datagrams between the port and the machine of servers with keys. */
+/** Tests the encryption layer between the UDP socket and the state machine. */
 import { expect, test } from "vitest";
 import { createSealedDatagrams } from "../../../adapters/net/sealed-datagrams.ts";
 import { type ClusterKey, clusterKeyOf } from "../../../adapters/trust/cluster-key.ts";
@@ -16,7 +16,7 @@ function open(mode: SecurityMode, keys: readonly ClusterKey[]) {
   return { keyring, sent, ...createSealedDatagrams(keyring, { send: (_, bytes) => void sent.push(bytes) }) };
 }
 
-test("a sealed datagram comes as it was, with its key, and one in plain stays in plain", () => {
+test("decrypts an encrypted datagram and reports its key, and passes a plaintext one through", () => {
   const [sender, receiver] = [open("mixed", [one]), open("closed", [two, one])];
   sender.send(here, PACKET, true);
   sender.send(here, PACKET);
@@ -28,7 +28,7 @@ test("a sealed datagram comes as it was, with its key, and one in plain stays in
   expect(receiver.heard(here, plain)).toEqual({ kind: "datagram", from: here, bytes: PACKET });
 });
 
-test("datagrams that no key opens are reported once a second for each address, also by an open server", () => {
+test("reports undecryptable datagrams once per second and address, even in open mode", () => {
   const sender = open("closed", [one]);
   for (let count = 0; count < 100; count++) sender.send(here, PACKET, true);
   for (const receiver of [open("closed", [two]), open("open", [])]) {
@@ -38,7 +38,7 @@ test("datagrams that no key opens are reported once a second for each address, a
   }
 });
 
-test("what is to be sealed never leaves in plain, even when the keys have just gone", () => {
+test("drops a datagram that must be encrypted when the keys have just been removed", () => {
   const sender = open("closed", [one]);
   sender.keyring.replace({ mode: "open", keys: [], certificate: null });
   sender.send(here, PACKET, true);

@@ -1,7 +1,8 @@
 /**
- * One round of `lines.ts`, as a program inside namespaces of its own: processes, mounts and networks end with it.
+ * Runs one round of the rate-limited network benchmark (`rows/lines.ts`). It runs in its own PID, mount and network
+ * namespaces, so that Linux cleans up everything when it exits.
  *
- *   inside.ts SOURCE FOLDER RESULT [CHECKOUT]
+ *   inside.ts SOURCE DIRECTORY RESULT [CHECKOUT]
  */
 import { execFileSync } from "node:child_process";
 import { mkdirSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
@@ -18,14 +19,14 @@ import { spreadByTorrent } from "./torrent.ts";
 
 const SERVERS = [1, 2, 3, 4, 5, 6, 7, 8];
 const URGENT_BYTES = 100_000;
-const NAMESPACES = "/run/netns"; // where `ip` keeps their names
+const NAMESPACES = "/run/netns"; // The directory in which `ip netns` registers named network namespaces.
 
-/** What one tool did, by its name. */
+/** One tool's cost, plus the bytes that the client sent and retransmitted. */
 export type Measured = Cost & { readonly clientBytes: number; readonly resentBytes: number };
 export type Result = {
   readonly hasDelay: boolean;
   readonly tools: Readonly<Record<string, Measured>>;
-  /** Of our checkouts: from the start of a client with a small image, during a large one, until all servers have it. */
+  /** Seconds for a small upload to reach all servers while a large upload is running, keyed by Ciruela checkout. */
   readonly urgentSeconds: Readonly<Record<string, number>>;
 };
 

@@ -1,27 +1,31 @@
 /**
- * Hosts that are joined by a bridge, each in a network namespace and behind a line of one speed both ways. Runs only inside
- * the namespaces of `inside.ts`, with which the kernel removes all of it.
+ * Builds a virtual network of hosts joined by a bridge. Each host has its own network namespace and a link that is
+ * rate-limited in both directions.
+ *
+ * Use it only within the namespaces of `inside.ts`: nothing here cleans up, because Linux does so when those namespaces
+ * are destroyed.
  */
 import { execFileSync, spawnSync } from "node:child_process";
 import type { Network } from "../cluster.ts";
 
 export const LINE_BITS_PER_SECOND = 50e6;
-const DELAY = "250us"; // one way; both ends of a line have it
-const BURST = "70kb"; // so that 64 KiB pass as one, as with a network card that splits them: else the processors are the limit
+const DELAY = "250us"; // One-way delay, applied at both ends of a link.
+/** Lets a 64 KiB segment pass whole, as with segmentation offload. Otherwise the CPU becomes the bottleneck. */
+const BURST = "70kb";
 const SEGMENT_BYTES = 1448;
-const QUEUE = "20ms"; // of a full line, as a switch has it
+const QUEUE = "20ms"; // Maximum queueing delay on a saturated link, modelling a switch's buffer.
 
-/** 1 and up are servers, 0 is the client. */
+/** Host number: 0 is the client, and servers start at 1. */
 type Host = number;
 
 export type Lines = Network & {
-  /** Where the servers reach programs of this process. */
+  /** The bridge's address, at which the servers can reach this process. */
   readonly hub: string;
-  /** False where the kernel has no `netem`: then lines have no delay of their own. */
+  /** False if the Linux `netem` module is unavailable, in which case links add no delay. */
   readonly hasDelay: boolean;
-  /** All bytes that the client's line has carried towards the servers, with headers. */
+  /** Returns the total bytes that the client has sent over its link, including headers. */
   clientSent(): number;
-  /** About so many of them TCP has sent again, because a full queue of a line had dropped them. */
+  /** Estimates the bytes that the client's TCP retransmitted after a full link queue dropped them. */
   clientResent(): number;
 };
 
@@ -48,7 +52,7 @@ export function openLines(servers: number): Lines {
 
 const HUB: Host = 253;
 
-/** The client is the last address of the network but two. */
+/** Returns a host's IP address. The client (host 0) uses 10.78.0.252. */
 function addressOf(host: Host): string {
   return `10.78.0.${host === 0 ? 252 : host}`;
 }
@@ -71,7 +75,7 @@ function join(host: Host): void {
   ip("-n", name, "link", "set", "eth0", "up");
 }
 
-/** Limits what one end of a line sends. Returns whether it could be delayed, too. */
+/** Rate-limits the outgoing traffic of one end of a link. Returns true if a delay could also be applied. */
 function limit(command: readonly [string, ...string[]], device: string): boolean {
   const [program, ...words] = [...command, "qdisc", "add", "dev", device];
   const delay = spawnSync(program, [...words, "root", "handle", "1:", "netem", "delay", DELAY]);
@@ -81,7 +85,7 @@ function limit(command: readonly [string, ...string[]], device: string): boolean
   return delay.status === 0;
 }
 
-/** What a port of the bridge receives is what its host sends. */
+/** Returns the bytes received by a bridge port, which equals the bytes sent by the host attached to it. */
 function receivedBy(device: string): number {
   const [link] = JSON.parse(ip("-s", "-j", "link", "show", "dev", device)) as readonly [
     { readonly stats64: { readonly rx: { readonly bytes: number } } },

@@ -1,4 +1,7 @@
-/** The same files by `rsync`: a daemon on each server, and a process for each of them on the client. */
+/**
+ * Baseline that distributes the files with `rsync`. Each server runs a daemon, and the client runs one `rsync` process
+ * per server in parallel.
+ */
 import { closeSync, mkdirSync, openSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { pause } from "../../rig/process.ts";
@@ -7,7 +10,7 @@ import { end, run, start } from "../process.ts";
 import { CLIENT, type Spread } from "./spread.ts";
 
 const LISTEN_MS = 500;
-/** The first word is the source. It fails when one of the copies does. */
+/** Shell script that copies its first argument to all other arguments in parallel, and fails if any copy fails. */
 const ALL_AT_ONCE = `source=$1; shift; pids=
 for to in "$@"; do rsync -a "$source/" "rsync://$to/files/" & pids="$pids $!"; done
 for pid in $pids; do wait "$pid" || exit 1; done`;

@@ -1,4 +1,4 @@
-/** What each way of spreading a directory is given, and how its end is seen. */
+/** The task that each tool performs in the rate-limited network benchmark, and a helper that detects its completion. */
 import { existsSync } from "node:fs";
 import { pause } from "../../rig/process.ts";
 import type { Lines } from "./network.ts";
@@ -9,14 +9,14 @@ const LONGEST_MS = 300_000;
 
 export type Spread = {
   readonly lines: Lines;
-  /** A directory of files. */
+  /** The directory of files to distribute. */
   readonly source: string;
-  /** Where copies go; is not there yet. */
+  /** Destination directory for the copies. It does not exist yet. */
   readonly folder: string;
   readonly servers: readonly number[];
 };
 
-/** Seconds from `begin` until all of these paths are there. */
+/** Waits until all paths exist, and returns the seconds elapsed since `begin`. */
 export async function untilThere(paths: readonly string[], begin: number): Promise<number> {
   while (!paths.every((path) => existsSync(path))) {
     if (performance.now() - begin > LONGEST_MS) throw new Error("not all servers have the files");

@@ -1,4 +1,7 @@
-/** The same files by BitTorrent: a torrent, a tracker that names all peers, and `aria2c` on each host. */
+/**
+ * Baseline that distributes the files with BitTorrent: builds a torrent, runs a minimal tracker and starts `aria2c` on
+ * each host.
+ */
 import { createHash } from "node:crypto";
 import { chmodSync, closeSync, mkdirSync, openSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { createServer, type Server } from "node:http";
@@ -11,7 +14,7 @@ import { CLIENT, type Spread, untilThere } from "./spread.ts";
 const PIECE_BYTES = 64 * 1024;
 const TRACKER_PORT = 6969;
 const PEER_PORT = 6881;
-const MEET_MS = 3_000; // the servers find each other before the client comes
+const MEET_MS = 3_000; // Time for the servers to discover each other before the client starts seeding.
 const ASK_SECONDS = 1;
 
 export async function spreadByTorrent({ lines, source, folder, servers }: Spread) {
@@ -57,7 +60,7 @@ const OPTIONS = [
   `--listen-port=${PEER_PORT}`,
 ];
 
-/** Bencoded, with the SHA-1 of each piece of all files one after the other. */
+/** Builds a bencoded torrent file, with a SHA-1 hash for each piece of the concatenated files. */
 export function torrentOf(source: string, announce: string): Buffer {
   const files = readdirSync(source).toSorted();
   const contents = files.map((file) => readFileSync(join(source, file)));
@@ -82,7 +85,7 @@ export function torrentOf(source: string, announce: string): Buffer {
 
 type Bencodable = string | number | Buffer | readonly Bencodable[] | { readonly [key: string]: Bencodable };
 
-/** Members of an object have to be written in byte order. */
+/** Bencodes a value. Bencoding requires sorted dictionary keys, so callers must list them in byte order. */
 function bencoded(value: Bencodable): Buffer {
   if (typeof value === "number") return Buffer.from(`i${value}e`);
   if (typeof value === "string") return bencoded(Buffer.from(value));
@@ -93,7 +96,7 @@ function bencoded(value: Bencodable): Buffer {
   return Buffer.concat([Buffer.from(mark), ...parts, Buffer.from("e")]);
 }
 
-/** Tells each peer the addresses of all others that have asked so far. */
+/** Starts a tracker that returns the addresses of all other peers that have announced themselves so far. */
 async function openTracker(host: string): Promise<Server> {
   const peers = new Set<string>();
   const tracker = createServer((request, answer) => {

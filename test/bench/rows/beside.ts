@@ -1,4 +1,7 @@
-/** What lies beside an upload: a hundred thousand images in its base directory, or hundreds of other destinations in its command. */
+/**
+ * Benchmarks how uploads scale with the number of images: about 100,000 existing images in the base directory, or
+ * hundreds of destinations in one command.
+ */
 import { randomBytes } from "node:crypto";
 import { linkSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -8,11 +11,11 @@ import { Cluster } from "../cluster.ts";
 import { allProcessorSeconds, Costs, type Group, type Place, type Row, serverSeconds } from "../row.ts";
 import { makeTinySources } from "../tree.ts";
 
-/** A base directory takes 100,000, and the uploads need room. */
+/** Numbers of existing images. A base directory holds at most 100,000, and the measured uploads must still fit. */
 const IMAGES = [1_000, 99_000];
 const DESTINATIONS = [50, 500];
 const SERVERS = 2;
-/** The system counts processor time in hundredths of a second. */
+/** Uploads per round. One upload is too short to measure, because Linux counts CPU time in 10 ms ticks. */
 const UPLOADS = 5;
 const TITLES = {
   beside: `${UPLOADS} tiny uploads beside 99000 images`,
@@ -53,7 +56,10 @@ async function beside(place: Place): Promise<Row> {
   return { id: "beside", title: TITLES.beside, costs, checks: [{ what, unit: "x", most: 2.5, values }] };
 }
 
-/** Writes empty images with their states on the disks of stopped servers. All have them, so that none verifies their signatures. */
+/**
+ * Writes empty images and their state files directly to the disks of stopped servers. Every server gets every image, so
+ * the fake signatures are never verified.
+ */
 async function plantImages(cluster: Cluster, count: number): Promise<void> {
   const servers = cluster.started;
   mkdirSync(cluster.path("empty"));

@@ -1,4 +1,6 @@
-/** What TLS and keyed gossip cost: the same work in an open and in a closed cluster. */
+/**
+ * Benchmarks the overhead of TLS and encrypted gossip by running the same workload in an open and in a closed cluster.
+ */
 import { join } from "node:path";
 import { pause } from "../../rig/process.ts";
 import { Cluster } from "../cluster.ts";
@@ -62,12 +64,15 @@ async function uploads(
   };
 }
 
-/** The first upload of a round finds another machine than the second. */
+/**
+ * Alternates which cluster goes first, because the first upload of a round runs under different conditions from the
+ * second.
+ */
 function inTurns(round: number): readonly string[] {
   return round % 2 === 0 ? [OPEN, CLOSED] : [CLOSED, OPEN];
 }
 
-/** Both clusters rest at the same time. */
+/** Compares the CPU time of an open and a closed cluster that are idle during the same period. */
 async function rest(place: Place): Promise<Row> {
   const values: number[] = [];
   const clusters: Cluster[] = [];

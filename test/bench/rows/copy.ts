@@ -1,4 +1,6 @@
-/** Many small files to one server: the first copy, and the copy after one file of a hundred has changed. */
+/**
+ * Benchmarks copying many small files to one server: the first copy, and an update after 1 % of the files have changed.
+ */
 import { join } from "node:path";
 import { Cluster } from "../cluster.ts";
 import { allProcessorSeconds, Costs, type Group, memoryCheck, OURS, type Place, type Row } from "../row.ts";
@@ -15,8 +17,8 @@ const ROWS = {
 export const copyRows: Group = { rows: ROWS, measure };
 
 /**
- * Every round has targets and a server of its own: a server that has the content under another path would link it, and
- * a client would know the digests of its source.
+ * Each round uses fresh targets and a fresh cluster. Otherwise the server would hard-link content that it already has,
+ * and the client would reuse its cached digests.
  */
 async function measure(place: Place): Promise<readonly Row[]> {
   const files = FILES / place.scale;

@@ -1,4 +1,7 @@
-/** A large file that the servers have, in which something was inserted in the middle: how much of it travels. */
+/**
+ * Benchmarks how much of a large file is transferred after data is inserted in its middle, when the servers have the
+ * previous version.
+ */
 import {
   closeSync,
   mkdirSync,
@@ -79,7 +82,10 @@ async function measure(place: Place): Promise<readonly Row[]> {
   ];
 }
 
-/** Chunks that are new in the store are what travels; the copy takes the others from the version before. */
+/**
+ * Runs casync and returns the bytes it would transfer: the new chunks and the index. Other chunks come from the
+ * previous version.
+ */
 async function chunked(before: string, after: string, own: string, costs: Costs): Promise<number> {
   const [store, index] = [join(own, "store.castr"), join(own, "large.caibx")];
   const make = (from: string) => run(["casync", "make", `--store=${store}`, index, join(from, "large")]);

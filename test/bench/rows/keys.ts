@@ -1,4 +1,7 @@
-/** A thousand keys that may upload, each in a file, beside ten: at an upload, at rest, and for a server that joins. */
+/**
+ * Benchmarks a server with 1,000 upload keys against one with 10, each key in its own file. It measures CPU time during
+ * uploads, when idle and when joining a cluster.
+ */
 import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { newKeyPair } from "../../../adapters/keys/pair.ts";
@@ -42,7 +45,7 @@ async function measure(place: Place): Promise<readonly Row[]> {
         const sources = makeTinySources(cluster.path(`r${round}`), UPLOADS);
         costs.add(nameOf("uploads", keys), await cluster.replaceEach(sources));
       }
-      await pause(REST_MS / 3 / place.scale); // what follows uploads is over
+      await pause(REST_MS / 3 / place.scale); // Let the background work triggered by the uploads finish.
       const before = new Map(Array.from(clusters, ([keys, cluster]) => [keys, cluster.processorSeconds()]));
       await pause(Math.max(REST_MS / place.scale, 5_000));
       for (const [keys, cluster] of clusters) {
@@ -70,7 +73,7 @@ async function measure(place: Place): Promise<readonly Row[]> {
   return [{ id: "keys", title: TITLE, costs, checks }];
 }
 
-/** The key of the client is the last one. */
+/** Starts a server with `keys` upload keys, of which the client's key is the last. */
 function startWith(cluster: Cluster, server: number, keys: number): Promise<number> {
   const lines = [...Array.from({ length: keys - 1 }, () => newKeyPair().public), cluster.key.publicLine];
   const namedKeys = Object.fromEntries(lines.map((line, at) => [`user-${at}`, [line]]));

@@ -1,4 +1,4 @@
-/** One large file to one server, beside what it costs to hash and to copy it. */
+/** Benchmarks uploading one large file to one server, compared with hashing it and copying it locally. */
 import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { Cluster } from "../cluster.ts";
@@ -35,7 +35,7 @@ async function measure(place: Place): Promise<readonly Row[]> {
     } finally {
       await cluster.close();
     }
-    rmSync(own, { recursive: true }); // few files: later rounds do not notice it
+    rmSync(own, { recursive: true }); // Deleting so few files does not slow down later rounds.
   }
   return [
     {

@@ -1,4 +1,7 @@
-/** One upload to servers behind lines of their own, beside BitTorrent and a copy to each server by `rsync`. */
+/**
+ * Benchmarks one upload to eight servers over rate-limited links, compared with BitTorrent and with one `rsync` per
+ * server.
+ */
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -71,7 +74,9 @@ async function measure(place: Place): Promise<readonly Row[]> {
   return [{ id: "lines", title: ROWS.lines, costs, checks }];
 }
 
-/** However this process ends, the kernel ends the programs inside, and with them their namespaces. */
+/**
+ * Runs one round in new namespaces. If this process dies, Linux kills the processes in them and removes the namespaces.
+ */
 async function measureInside(source: string, folder: string, before: string | null): Promise<Result> {
   const result = `${folder}.json`;
   const unshare = ["unshare", "--mount", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"] as const;

@@ -1,4 +1,4 @@
-/** Ten times as many small files: the cost of one file stays the same. */
+/** Checks that the cost per file stays constant when an upload has ten times as many small files. */
 import { join } from "node:path";
 import { Cluster } from "../cluster.ts";
 import { allProcessorSeconds, Costs, type Group, memoryCheck, type Place, type Row } from "../row.ts";

@@ -1,4 +1,7 @@
-/** Reading all of a mounted directory once, beside `sshfs` without encryption and beside a download. Needs root. */
+/**
+ * Benchmarks reading a whole directory through a mount, compared with unencrypted `sshfs` and with `ciruela get`.
+ * Requires root.
+ */
 import { closeSync, mkdirSync, openSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { pause } from "../../rig/process.ts";
@@ -85,14 +88,17 @@ async function readings(id: keyof typeof ROWS, source: string, place: Place): Pr
 
 type Started = readonly [command: Command, environment: Environment];
 
-/** The server of sftp as a child of `sshfs`, which costs it less than a real connection. */
+/**
+ * Returns an `sshfs` command that runs the SFTP server as its child process, which is cheaper than a real SSH
+ * connection.
+ */
 function sshfs(folder: string, source: string, at: string): Started {
   const script = join(folder, "sftp");
   writeFileSync(script, `#!/bin/sh\nexec ${SFTP_SERVER}\n`, { mode: 0o755 });
   return [["sshfs", "-f", "-o", `ssh_command=${script}`, `localhost:${source}`, at], {}];
 }
 
-/** Mounts, reads every byte once, and unmounts. */
+/** Mounts the file system, reads every byte once and unmounts it. */
 async function readAll([command, environment]: Started, at: string, check = async () => {}): Promise<Cost> {
   mkdirSync(at, { recursive: true });
   const log = openSync("/dev/null", "w");

@@ -1,4 +1,4 @@
-/** One client to several servers of one machine: each further server costs what one costs. */
+/** Checks that CPU time grows linearly when one client uploads to several servers on the same machine. */
 import { join } from "node:path";
 import { Cluster } from "../cluster.ts";
 import { allProcessorSeconds, Costs, type Group, memoryCheck, type Place, type Row } from "../row.ts";

@@ -1,4 +1,7 @@
-/** Tiny uploads to three warm servers, beside an empty Node: what a person or a script waits for. */
+/**
+ * Benchmarks the latency of tiny uploads to three warmed-up servers, relative to the start-up time of an empty Node
+ * process.
+ */
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { pause } from "../../rig/process.ts";
@@ -11,7 +14,10 @@ const FILES = 5;
 const FILE_BYTES = 200;
 const PUT_BYTES = 1_000;
 const SERVERS = 3;
-const REST_MS = 1_500; // versions that follow within a second wait for the clock
+/**
+ * Pause between uploads, because a version uploaded within a second of the previous one waits for the clock to advance.
+ */
+const REST_MS = 1_500;
 const EMPTY = "node -e 0";
 const PUT = "ciruela put-file";
 const ROWS = {

@@ -1,4 +1,4 @@
-/** A server without an image: how soon it answers, and what it keeps in memory at rest. */
+/** Benchmarks an empty server: the time from its start to its first response, and its memory usage when idle. */
 import { join } from "node:path";
 import { pause } from "../../rig/process.ts";
 import { Cluster } from "../cluster.ts";

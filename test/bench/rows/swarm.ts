@@ -1,4 +1,7 @@
-/** What a megabyte costs a server that passes it on to others, and what small files cost the server that they are read from. */
+/**
+ * Benchmarks server CPU time per megabyte when servers exchange blocks with each other, and when a client downloads
+ * many small files.
+ */
 import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { Cluster } from "../cluster.ts";
@@ -26,7 +29,10 @@ const ROWS = {
 } as const;
 type Id = keyof typeof ROWS;
 
-/** Of a server and of its main thread, as a share of the time before long requests. */
+/**
+ * The targets limit the CPU time of a server and of its main thread, relative to a checkout without multi-block
+ * requests.
+ */
 const SWARMS = [
   { id: "swarm-1", servers: 1, most: null, mainMost: null },
   { id: "swarm-3", servers: 3, most: 0.5, mainMost: 0.45 },
@@ -35,7 +41,7 @@ const SWARMS = [
 
 export const swarmRows: Group = { rows: ROWS, measure };
 
-/** Processor seconds of one server, of its main thread, and of the client. */
+/** CPU seconds used by an average server, by its main thread and by the client. */
 type Spent = { readonly server: number; readonly main: number; readonly client: number };
 const PARTS = [
   ["server", "a server"],
@@ -43,7 +49,7 @@ const PARTS = [
   ["client", "the client"],
 ] as const;
 
-/** What the rounds of one row have cost. */
+/** Collects the costs of all rounds of one benchmark. */
 class Rounds {
   readonly costs = new Costs();
   readonly #spent = new Map<string, Spent[]>();
@@ -65,7 +71,7 @@ class Rounds {
     return (this.#spent.get(tool) ?? []).map((each) => each[part]);
   }
 
-  /** Figures of all checkouts, multiplied by `factor`. */
+  /** Returns the CPU times of every checkout, multiplied by `factor`, as measurements without a target. */
   figures(unit: "ms" | "s", per: string, factor: number): readonly Check[] {
     return this.costs.tools.flatMap((tool) =>
       PARTS.map(([part, name]) => {
@@ -75,7 +81,7 @@ class Rounds {
     );
   }
 
-  /** None without another checkout. */
+  /** Compares this checkout with the `--before` checkout. Returns no checks if that option was not given. */
   besideBefore(part: keyof Spent, name: string, most: number | null): readonly Check[] {
     const values = ratios(this.of(OWN, part), this.of(BEFORE, part));
     return values.length === 0 ? [] : [{ what: `${name} / ${BEFORE}`, unit: "x", most, values }];
@@ -107,7 +113,7 @@ async function measure(place: Place): Promise<readonly Row[]> {
     for (const server of cluster.started) await expectSame(sourceOf(name), cluster.imageOf(server, name));
   }
 
-  /** With each checkout in turn. */
+  /** Runs `work` on a fresh cluster for each checkout. */
   async function inClusters(
     servers: number,
     work: (tool: string, cluster: Cluster) => Promise<void>,

@@ -1,4 +1,4 @@
-/** Small changes of a large directory, one after the other, on a server that has had the versions before. */
+/** Benchmarks a series of small changes to a large directory, on a server that has received the previous versions. */
 import { mkdirSync, openSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { pause } from "../../rig/process.ts";
@@ -23,7 +23,8 @@ export const UPDATE_FILES = 50_000;
 const FILE_BYTES = 500;
 const FILES_A_FOLDER = 100;
 const GROWTH = 4;
-const APART_MS = 3_000; // a second more than the server keeps a replaced tree: its deletion counts
+/** One second longer than the server keeps a replaced tree, so that deleting the tree is measured too. */
+const APART_MS = 3_000;
 const KEPT_VERSIONS = 5;
 const RELAY = "127.0.0.99";
 const LINKING = "rsync -a --link-dest";
@@ -142,7 +143,10 @@ async function growthRow(place: Place, site: Site, fewer: readonly Cost[]): Prom
 
 type Site = Awaited<ReturnType<typeof openSite>>;
 
-/** A source, and a server that has its first version. The client reaches the server through a relay. */
+/**
+ * Creates a source directory and a server that has its first version. The client connects through a byte-counting
+ * relay.
+ */
 async function openSite(folder: string, files: number, kept: number) {
   const source = join(folder, "source");
   const nameOf = (file: number): string => `d${Math.floor(file / FILES_A_FOLDER)}/f${file}`;
@@ -173,7 +177,7 @@ async function openSite(folder: string, files: number, kept: number) {
     else for (let file = ++version % FILES_A_FOLDER; file < files; file += FILES_A_FOLDER) write(file);
     return measured(() => cluster.replace(source, "current", [RELAY]));
   }
-  await pause(APART_MS); // the client trusts the times of files that are two seconds old
+  await pause(APART_MS); // The client caches a file's digest only once the file is two seconds old.
   await cluster.replace(source, "current", [RELAY]);
 
   return {
@@ -182,12 +186,15 @@ async function openSite(folder: string, files: number, kept: number) {
       const name = changeOne();
       return measured(() => cluster.putFile(join(source, name), "current", `/${name}`, [RELAY]));
     },
-    /** Gives both ways of `rsync` the present source; the result lets them follow one change. */
+    /**
+     * Makes an initial `rsync` copy. Returns a function that measures one update, both in place and with `--link-dest`.
+     */
     async peers(): Promise<(costs: Costs) => Promise<void>> {
       const inPlace = join(folder, "in-place");
       await run(RSYNC.command(source, inPlace));
       return async (costs) => {
-        // Links to the copy in place, which is one version old: rsync puts a new file in the place of a changed one.
+        // Hard-link to the in-place copy, which is one version behind. This is safe because rsync replaces changed
+        // files.
         const linked = join(folder, `linked-${version}`);
         costs.add(LINKING, costOf(await run(linkingTool(inPlace).command(source, linked))));
         costs.add(IN_PLACE, costOf(await run(RSYNC.command(source, inPlace))));
@@ -195,7 +202,7 @@ async function openSite(folder: string, files: number, kept: number) {
         await run(["sync", "-f", source]);
       };
     },
-    /** Of one more update, with all threads. */
+    /** Counts the system calls of all server threads during one more update. */
     async countCalls(): Promise<number> {
       const log = join(folder, "calls");
       const tracer = start(["strace", "-f", "-c", "-p", String(cluster.pidOf(1))], openSync(log, "w"), {});

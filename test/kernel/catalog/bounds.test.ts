@@ -1,4 +1,7 @@
-/** What others can make a server do or remember has a bound, whatever they claim to be. */
+/**
+ * Tests that peers and clients cannot make a server do unbounded work or hold unbounded state, whichever identity they
+ * claim.
+ */
 import { expect, test } from "vitest";
 import { BASE_ENTRIES_MAX, BASES_MAX, putCommitted } from "../../../kernel/catalog/catalog.ts";
 import { DEFAULT_LIMITS } from "../../../kernel/config.ts";
@@ -31,7 +34,7 @@ function hear(rig: ReturnType<typeof createRig>, from: number, machine: number, 
   return sentPackets(rig.feed({ kind: "datagram", from: addressOf(from), bytes: encodePacket(packet) }));
 }
 
-test("a config list is told to one address at a bounded rate, whatever machines speak from it", () => {
+test("rate-limits ConfigSync per address, however many machine IDs that address uses", () => {
   const rig = createRig();
   rig.start();
   const told = Array.from({ length: 20 }, (_, at) => hear(rig, 1 + (at % 2), 100 + (at % 4), NOTHING)).flat();
@@ -41,7 +44,7 @@ test("a config list is told to one address at a bounded rate, whatever machines 
   expect(hear(rig, 1, 100, NOTHING).map(({ packet }) => packet.message.type)).toContain("ConfigSync");
 });
 
-test("a peer with more directories than it may claim has those that are here, whatever their number", () => {
+test("keeps the directories shared with this server when a peer's config list exceeds the size limit", () => {
   const keys = Array.from({ length: DEFAULT_LIMITS.configListMax + 100 }, (_, at) => `a${1_000 + at}`);
   const rig = createRig({ keys: [...keys, "site"], peers: 1 });
   rig.start();
@@ -50,7 +53,7 @@ test("a peer with more directories than it may claim has those that are here, wh
   expect(hostsOf(rig, "x")).toEqual(new Map([[machineOf(1), "n1"]]));
 });
 
-test("of what was cut from a peer's list some may be configured here later: it is asked to tell it again", () => {
+test("requests a peer's truncated config list again after the local configuration changes", () => {
   const rig = createRig({ keys: ["other"], peers: 1 });
   rig.start();
   const many = Array.from({ length: DEFAULT_LIMITS.configListMax }, (_, at) => `/a${1_000 + at}` as VPath);
@@ -64,7 +67,7 @@ test("of what was cut from a peer's list some may be configured here later: it i
   expect(hostsOf(rig, "x")).toEqual(new Map([[machineOf(1), "n1"]]));
 });
 
-/** The servers that a client is told to count on for an image that it uploads. */
+/** Uploads an image and returns the servers that the acceptance response lists as expected to store it. */
 function hostsOf(rig: Rig, name: string): unknown {
   rig.open(2);
   rig.upload(2, 1, name, imageOf(1));
@@ -72,7 +75,7 @@ function hostsOf(rig: Rig, name: string): unknown {
   return answer?.kind === "response" && answer.response.type === "ReplaceDir" && answer.response.hosts;
 }
 
-test("a peer is not taken for ourselves for long because a forged packet from its address says so", () => {
+test("resumes gossip to a peer some time after a forged packet from its address used our own machine ID", () => {
   const rig = createRig();
   rig.start();
   rig.gossip(1, NOTHING, SELF);
@@ -82,7 +85,7 @@ test("a peer is not taken for ourselves for long because a forged packet from it
   expect(heard()).toEqual([addressOf(1), addressOf(2)]);
 });
 
-test("a round goes to a hundred addresses that have not answered, and rounds in time to all of them", () => {
+test("gossips to at most 100 unresponsive addresses per round, and eventually to all of them", () => {
   const rig = createRig({ peers: 250 });
   const told = new Set<string>();
   const round = (effects: ReturnType<typeof rig.wait>) => sentPackets(effects).map(({ to }) => to);
@@ -95,7 +98,7 @@ test("a round goes to a hundred addresses that have not answered, and rounds in 
   expect(told.size).toBe(250);
 });
 
-test("what an address has said last is recognised, and what it says else is heard", () => {
+test("processes a changed packet from an address that has been repeating the same packet", () => {
   const rig = createRig();
   rig.start();
   const digest = "ab".repeat(32) as Digest;
@@ -105,7 +108,7 @@ test("what an address has said last is recognised, and what it says else is hear
   expect([asks(NOTHING), asks(NOTHING), asks(other)]).toEqual([0, 0, 1]);
 });
 
-test("one packet brings about a few, however many paths it names; the rounds say the rest", () => {
+test("replies with only a few packets to a packet that watches many paths, and reports the rest in later rounds", () => {
   const rig = createRig({ peers: 1 });
   rig.start(names(200).map((name, at) => found(pathOf(name), stateOf(imageOf(at + 1), WALL))));
   hear(rig, 1, 1, NOTHING);
@@ -124,7 +127,7 @@ test("one packet brings about a few, however many paths it names; the rounds say
   expect(said.size).toBe(200);
 });
 
-/** How often an entry is looked at from now on. */
+/** Instruments a map and returns a function that reports how many entries have been iterated over since. */
 function looksAt<K, V>(map: Map<K, V>): () => number {
   let looks = 0;
   for (const name of ["keys", "values", "entries", Symbol.iterator] as const) {
@@ -141,7 +144,7 @@ function looksAt<K, V>(map: Map<K, V>): () => number {
   return () => looks;
 }
 
-test("what clients watch takes no more of a round than a packet holds, and each of it gets its turn", () => {
+test("gossips one packet's worth of watched paths per round, and rotates through them", () => {
   const rig = createRig();
   rig.start();
   const signatures = [new Uint8Array(64)];
@@ -159,14 +162,15 @@ test("what clients watch takes no more of a round than a packet holds, and each 
   const looks = looksAt(paths);
   const [first, second] = [sentPackets(rig.wait(1_000)), sentPackets(rig.wait(1_000))];
   expect(first.length).toBeGreaterThan(0);
-  expect(looks()).toBeLessThanOrEqual(2 * paths.size); // each once a round, however many packets there are
+  // Each round visits each path at most once, however many packets it sends.
+  expect(looks()).toBeLessThanOrEqual(2 * paths.size);
   const told = (packets: typeof first) =>
     packets.flatMap(({ packet: { message } }) => (message.type === "BaseDirs" ? message.watching : []));
   expect(told(first).length).toBeGreaterThan(5);
   expect(told(second)).not.toEqual(told(first));
 });
 
-test("an upload into a full base directory is refused, and ends nothing", () => {
+test("rejects an upload into a full base directory without crashing", () => {
   const rig = createRig();
   rig.start();
   rig.open(2);
@@ -178,7 +182,7 @@ test("an upload into a full base directory is refused, and ends nothing", () => 
   expect(answer).toMatchObject({ response: { accepted: false, reason: "catalog_full" } });
 });
 
-test("an upload is refused when a directory that was added has filled the catalog before its promise was written", () => {
+test("rejects an upload if the catalog fills up while its upload record is being written", () => {
   const rig = createRig({ settings: { numLevels: 2 } });
   rig.start();
   rig.open(2);
@@ -193,13 +197,14 @@ test("an upload is refused when a directory that was added has filled the catalo
   expect(rig.pending.map(({ request }) => request.kind)).toEqual(["abort"]);
 });
 
-test("strangers that ask more than may wait are told so, and may ask again when others have gone", () => {
+test("rejects requests from unlisted hosts when the queue is full, and accepts them again after a connection closes", () => {
   const rig = createRig();
   rig.start();
   const { requestsPerConnMax } = DEFAULT_LIMITS;
   const ask = (conn: number, id: number) =>
     sentFrames(rig.request(conn, id, { type: "GetIndex", image: imageOf(1), hint: null }));
-  const count = PARKED_MAX / requestsPerConnMax + 1; // some of the first one's are read
+  // Some requests of the first connection start at once and do not occupy the queue.
+  const count = PARKED_MAX / requestsPerConnMax + 1;
   for (let conn = 1; conn <= count; conn++) {
     rig.open(conn);
     for (let id = 1; id < requestsPerConnMax; id++) ask(conn, id);
@@ -209,10 +214,10 @@ test("strangers that ask more than may wait are told so, and may ask again when 
   expect(last.length).toBeGreaterThan(0);
   expect(last.at(-1)).toMatchObject({ response: { type: "Error", text: "too_many_requests" } });
   rig.feed({ kind: "conn_closed", conn: 1 as ConnId, why: "closed" });
-  expect(ask(count + 1, 1_000)).toEqual([]); // its refused questions are no longer counted either
+  expect(ask(count + 1, 1_000)).toEqual([]); // Rejected requests no longer count against the connection's limit either.
 });
 
-test("a stranger that asks little is answered, however much the other strangers ask", () => {
+test("still queues a few requests from an unlisted host when other hosts have filled the queue", () => {
   const rig = createRig();
   rig.start();
   const ask = (conn: number, id: number) =>
@@ -227,7 +232,7 @@ test("a stranger that asks little is answered, however much the other strangers 
   expect(ask(9_999, 10)).toMatchObject([{ response: { text: "too_many_requests" } }]);
 });
 
-test("paths and images that strangers name have a bound together, and each stranger may name a few", () => {
+test("limits the total number of paths and images that unlisted hosts watch, but allows each connection a few", () => {
   const rig = createRig();
   rig.start();
   const signatures: readonly Uint8Array[] = [];
@@ -257,22 +262,22 @@ test("paths and images that strangers name have a bound together, and each stran
   expect(reasons[8]).toMatchObject({ response: { text: "too_many_watches" } });
 });
 
-test("an answer without a question is not looked at", () => {
+test("does not decode a response when no request is pending", () => {
   const rig = createRig();
   rig.start();
   rig.open(2);
-  // A server that looked would have to refuse it, and say so.
+  // The frame is malformed, so a server that decoded it would log an error.
   expect(rig.feed({ kind: "frame", conn: 2 as ConnId, bytes: Uint8Array.of(0x84, 2, 0xff) })).toEqual([]);
 });
 
-test("frames of a connection that has ended leave nothing behind", () => {
+test("keeps no state for frames that arrive on a closed connection", () => {
   const rig = createRig();
   rig.start();
   rig.frame(4, { kind: "notification", notification: { type: "PublishImage", image: imageOf(1) } });
   expect(rig.node.watch.byConn.size).toBe(0);
 });
 
-test("a connection has as many questions open as it may, and each further one is refused at once", () => {
+test("immediately rejects requests beyond the per-connection limit", () => {
   const rig = createRig();
   rig.start();
   rig.open(2);
@@ -285,7 +290,7 @@ test("a connection has as many questions open as it may, and each further one is
   expect(ask(requestsPerConnMax + 1)).toEqual([]);
 });
 
-test("what a peer has said is forgotten when it is silent for long", () => {
+test("expires a peer's gossiped state after a long silence", () => {
   const rig = createRig();
   rig.start();
   rig.gossip(1, { ...NOTHING, complete: new Map([[pathOf("x"), imageOf(1)]]), watching: [pathOf("y")] });
@@ -300,7 +305,7 @@ test("what a peer has said is forgotten when it is silent for long", () => {
   expect(said()).toEqual([0, 0]);
 });
 
-test("base directories take turns: of fifty, all are told within five rounds", () => {
+test("rotates through base directories, so that five rounds announce all 50 digests", () => {
   const rig = createRig({ settings: { numLevels: 2 } });
   rig.start(names(50).map((name) => found(pathOf(`${name}/x`), stateOf(imageOf(1), WALL))));
   rig.wait(1_000);
@@ -312,7 +317,7 @@ test("base directories take turns: of fifty, all are told within five rounds", (
   expect(told.size).toBe(50);
 });
 
-test("base directories that are empty again are forgotten", () => {
+test("drops the digest of a base directory that becomes empty again", () => {
   const rig = createRig({ settings: { numLevels: 2 } });
   rig.start();
   rig.open(2);

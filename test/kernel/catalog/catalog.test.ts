@@ -1,3 +1,7 @@
+/**
+ * Tests the in-memory catalog: the life cycle of pending and committed versions, its size limits, and its agreement
+ * with a simple reference model.
+ */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import {
@@ -38,7 +42,7 @@ const promised = (timestamp: number, image: string, stage: string): Promised => 
   mode: "replace",
 });
 
-test("a download goes through a promise to committed, and a listing shows the promise", () => {
+test("lists a pending upload, and then commits, aborts or removes it without leaving state behind", () => {
   const catalog = createCatalog();
   putCommitted(catalog, path("/k/a"), version(1, "aa"));
   putPromise(catalog, path("/k/a"), promised(2, "bb", "s1"));
@@ -63,7 +67,7 @@ test("a download goes through a promise to committed, and a listing shows the pr
   });
 });
 
-test("a base directory has receded when a head got smaller that was offered", () => {
+test("flags a base directory when a version that it advertised is aborted or removed", () => {
   const catalog = createCatalog();
   const receded = (change: () => void): boolean => {
     change();
@@ -81,7 +85,7 @@ test("a base directory has receded when a head got smaller that was offered", ()
   expect(receded(() => forgetKey(catalog, "k"))).toBe(false);
 });
 
-test("what ends a download that is not the running one changes nothing", () => {
+test("ignores a commit, abort or removal that does not match the current version", () => {
   const catalog = createCatalog();
   putCommitted(catalog, path("/k/a"), version(1, "aa"));
   putPromise(catalog, path("/k/a"), promised(2, "bb", "s2"));
@@ -94,21 +98,22 @@ test("what ends a download that is not the running one changes nothing", () => {
   expect(catalog).toEqual(before);
 });
 
-test("at a bound the newest is refused and nothing changes", () => {
+test("rejects a new entry and stays unchanged when the catalog is full", () => {
   const catalog = createCatalog();
   putCommitted(catalog, path("/k/a"), version(1, "aa"));
   catalog.images = IMAGES_MAX;
   const before = structuredClone(catalog);
   expect(putPromise(catalog, path("/k/b"), promised(1, "bb", "s"))).toMatchObject({ code: "catalog_full" });
   expect(catalog).toEqual(before);
-  expect(putPromise(catalog, path("/k/a"), promised(2, "bb", "s"))).toMatchObject({ ok: true }); // no new image
+  // Replacing adds no entry.
+  expect(putPromise(catalog, path("/k/a"), promised(2, "bb", "s"))).toMatchObject({ ok: true });
   const wide = createCatalog();
   for (let n = 0; n < BASE_ENTRIES_MAX; n++) putCommitted(wide, path(`/k/${n}`), version(1, "aa"));
   expect(putCommitted(wide, path("/k/one-more"), version(1, "aa"))).toMatchObject({ code: "catalog_full" });
   expect(wide.images).toBe(BASE_ENTRIES_MAX);
 });
 
-test("base directories are sorted by components", () => {
+test("sorts base directories by path component", () => {
   const catalog = createCatalog();
   for (const each of ["/k-1/a", "/k/b/x", "/k/a-b/x", "/k/a/z/x", "/k/a/x"]) {
     putCommitted(catalog, path(each), version(1, "aa"));
@@ -116,7 +121,7 @@ test("base directories are sorted by components", () => {
   expect(basesOf(catalog)).toEqual(["/k/a", "/k/a/z", "/k/a-b", "/k/b", "/k-1"]);
 });
 
-/** The same in one list of paths. */
+/** Reference model: computes the listing of `base` from a flat map of paths. */
 function twinListing(entries: ReadonlyMap<string, Entry>, base: string) {
   return [...entries]
     .filter(([each]) => parentOf(each as VPath) === base)
@@ -127,7 +132,7 @@ function twinListing(entries: ReadonlyMap<string, Entry>, base: string) {
     .toSorted((a, b) => compareBytes(utf8Encode(a[0]), utf8Encode(b[0])));
 }
 
-test("any sequence of changes: listings, counts, revisions and dirty bases follow", () => {
+test("keeps listings, counts, revisions and dirty flags consistent after any sequence of operations", () => {
   const paths = ["/k/a", "/k/b", "/k/é", "/k/\u{1f600}", "/k/\uffee", "/k/d/a", "/m/a"];
   const steps = fc.array(
     fc.tuple(
@@ -147,7 +152,7 @@ test("any sequence of changes: listings, counts, revisions and dirty bases follo
         const at = path(where);
         const entry = twin.get(where) ?? NOTHING;
         const before = structuredClone(catalog);
-        let after: Entry | null = null; // null: nothing may happen
+        let after: Entry | null = null; // Null if the operation must have no effect.
         let changed = true;
         if (what === "put") {
           putCommitted(catalog, at, version(n, "aa"));
@@ -196,5 +201,5 @@ test("any sequence of changes: listings, counts, revisions and dirty bases follo
       );
     }),
   );
-  expect(commits).toBeGreaterThan(5); // it did run
+  expect(commits).toBeGreaterThan(5); // Guards against a vacuous run.
 });

@@ -1,3 +1,7 @@
+/**
+ * Tests `compareListings`, which decides for each entry of a peer's listing whether to download it, keep ours or notify
+ * the peer.
+ */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { type Entry, type Promised, NOTHING } from "../../../kernel/catalog/catalog.ts";
@@ -36,36 +40,71 @@ const decide = (ours: Entry | null, theirs: Version | null, rules = OPEN) =>
   compareListings(ours === null ? [] : [["a", ours]], theirs === null ? [] : [["a", stateOf(theirs)]], rules);
 
 test.each([
-  ["missing here", null, version(1, "aa"), { kind: "take", ours: null, present: false }],
-  ["missing there", committed(version(1, "aa")), null, { kind: "yield", theirs: null }],
-  ["newer there", committed(version(1, "ff")), version(2, "aa"), { kind: "take", present: false }],
-  ["newer here", committed(version(2, "aa")), version(1, "ff"), { kind: "yield" }],
-  ["a tie, greater there", committed(version(1, "9f")), version(1, "a0"), { kind: "take" }],
-  ["a tie, greater here", committed(version(1, "a0")), version(1, "9f"), { kind: "yield" }],
-  ["the same", committed(version(1, "aa")), version(1, "aa"), { kind: "keep", learn: [], conflict: false }],
+  ["the entry is missing locally", null, version(1, "aa"), { kind: "take", ours: null, present: false }],
+  ["the entry is missing on the peer", committed(version(1, "aa")), null, { kind: "yield", theirs: null }],
   [
-    "signed again there",
+    "the peer's version is newer",
+    committed(version(1, "ff")),
+    version(2, "aa"),
+    { kind: "take", present: false },
+  ],
+  ["the local version is newer", committed(version(2, "aa")), version(1, "ff"), { kind: "yield" }],
+  [
+    "timestamps tie and the peer's image ID is greater",
+    committed(version(1, "9f")),
+    version(1, "a0"),
+    { kind: "take" },
+  ],
+  [
+    "timestamps tie and the local image ID is greater",
+    committed(version(1, "a0")),
+    version(1, "9f"),
+    { kind: "yield" },
+  ],
+  [
+    "both versions are identical",
+    committed(version(1, "aa")),
+    version(1, "aa"),
+    { kind: "keep", learn: [], conflict: false },
+  ],
+  [
+    "the peer has a newer signature for the same image",
     committed(version(1, "aa")),
     version(2, "aa"),
     { kind: "keep", learn: version(2, "aa").signatures },
   ],
-  ["signed again here", committed(version(2, "aa")), version(1, "aa"), { kind: "yield" }],
-  ["of the future", committed(version(1, "aa")), version(NOW + 11, "bb"), { kind: "future" }],
-  ["at the edge", committed(version(1, "aa")), version(NOW + 10, "bb"), { kind: "take" }],
-  ["of the future, here too", committed(version(NOW + 11, "aa")), version(NOW + 11, "aa"), { kind: "keep" }],
+  ["the local image has a newer signature", committed(version(2, "aa")), version(1, "aa"), { kind: "yield" }],
   [
-    "what is committed, while another is fetched",
+    "the peer's timestamp is too far in the future",
+    committed(version(1, "aa")),
+    version(NOW + 11, "bb"),
+    { kind: "future" },
+  ],
+  [
+    "the peer's timestamp is exactly at the clock skew limit",
+    committed(version(1, "aa")),
+    version(NOW + 10, "bb"),
+    { kind: "take" },
+  ],
+  [
+    "both sides have the same future version",
+    committed(version(NOW + 11, "aa")),
+    version(NOW + 11, "aa"),
+    { kind: "keep" },
+  ],
+  [
+    "the peer re-signed the committed image while another is downloading",
     { ...NOTHING, committed: version(1, "aa"), promised: promiseOf(version(2, "bb")) },
     version(3, "aa"),
     { kind: "take", present: true },
   ],
-])("%s", (_, ours, theirs, want) => {
+])("decides correctly when %s", (_, ours, theirs, want) => {
   const decisions = decide(ours, theirs);
   expect(decisions).toHaveLength(1);
   expect(decisions[0]).toMatchObject({ name: "a", ...want });
 });
 
-test("in an append-only directory the present image stays, whichever is greater, and the conflict is told", () => {
+test("keeps the existing image in an append-only directory, whichever is newer, and reports the conflict", () => {
   for (const theirs of [version(1, "bb"), version(3, "bb")]) {
     for (const ours of [committed(version(2, "aa")), { ...NOTHING, promised: promiseOf(version(2, "aa")) }]) {
       expect(decide(ours, theirs, APPEND)).toMatchObject([{ kind: "keep", learn: [], conflict: true }]);
@@ -77,7 +116,7 @@ test("in an append-only directory the present image stays, whichever is greater,
   ]);
 });
 
-test("a state without a signature claims nothing", () => {
+test("treats an unsigned entry in the peer's listing as absent", () => {
   const bare = { image: "aa".repeat(32) as ImageId, signatures: [] };
   expect(compareListings([], [["a", bare]], OPEN)).toEqual([]);
   expect(compareListings([["a", committed(version(1, "aa"))]], [["a", bare]], OPEN)).toMatchObject([
@@ -85,7 +124,7 @@ test("a state without a signature claims nothing", () => {
   ]);
 });
 
-test("newest first, then by name", () => {
+test("orders decisions by newest timestamp, then by name", () => {
   const here: [string, Entry][] = [
     ["b", committed(version(5, "aa"))],
     ["a", committed(version(5, "aa"))],
@@ -99,7 +138,7 @@ test("newest first, then by name", () => {
   expect(names).toEqual(["new", "old", "a", "b"]);
 });
 
-test("a full list of signatures learns only those that are smaller than its last", () => {
+test("adds a signature to a full list only if it sorts before the list's last signature", () => {
   const full = version(1, "aa", ...Array.from({ length: VERSION_SIGNATURES_MAX }, (_, n) => 10 + n));
   const [small, large] = [version(1, "aa", 3, 15, 90), version(1, "aa", 15, 90)];
   expect(decide(committed(full), small)).toMatchObject([
@@ -116,7 +155,7 @@ const some = fc
   )
   .map(([timestamp, image, seeds]) => version(timestamp, image, ...seeds.toSorted((a, b) => a - b)));
 
-test("learnt signatures, once verified, make the merged list: no more is asked for than changes it", () => {
+test("selects for verification exactly the signatures that change the merged version", () => {
   let learnt = 0;
   fc.assert(
     fc.property(some, some, (ours, theirs) => {
@@ -134,7 +173,7 @@ test("learnt signatures, once verified, make the merged list: no more is asked f
   expect(learnt).toBeGreaterThan(100);
 });
 
-/** One side, after it has done what it decided about the other. */
+/** Returns the local version after applying the decision about the peer's version. */
 function follow(ours: Version, theirs: Version): Version {
   const [decision] = decide(committed(ours), theirs);
   if (decision?.kind === "take") return decision.theirs;
@@ -142,7 +181,7 @@ function follow(ours: Version, theirs: Version): Version {
   return mergeVersions(ours, { ...theirs, signatures: decision.learn });
 }
 
-test("two sides that follow each other's decisions agree after one exchange, and then rest", () => {
+test("two servers converge after one exchange and then have nothing left to do", () => {
   fc.assert(
     fc.property(some, some, (a, b) => {
       const left = follow(a, b);

@@ -1,4 +1,6 @@
-/** Whatever a base directory may hold, a server can tell it, and another one reads it. */
+/**
+ * Tests that a server can encode, and a peer can decode, the listing of any base directory that the catalog accepts.
+ */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { createCatalog, listingOf, putCommitted, roomFor } from "../../../kernel/catalog/catalog.ts";
@@ -25,7 +27,10 @@ const answerOf = (listing: Listing): Message => ({
 });
 const signed = (count: number) => Array.from({ length: count }, (_, at) => new Uint8Array(64).fill(at));
 
-/** As many images as it takes, each with so many signatures, under names of this length. */
+/**
+ * Fills a base directory to its limit and returns its listing. Each entry has the given signature count and name
+ * length.
+ */
 function fullBase(signatures: number, nameLength: number, timestamp: number): Listing {
   const catalog = createCatalog();
   const version = { timestamp, image: imageOf(1), signatures: signed(signatures) };
@@ -41,7 +46,7 @@ test.each([
   [3, 40, WALL, LISTING_ENTRIES_MAX],
   [VERSION_SIGNATURES_MAX, 4, 0, 25_000],
 ])(
-  "a full base directory is told and read: %i signatures, names of %i, at %i",
+  "encodes and decodes a full listing with %i signatures per entry, %i-byte names and timestamp %i",
   (signatures, nameLength, timestamp, atLeast) => {
     const listing = fullBase(signatures, nameLength, timestamp);
     expect(listing.length).toBeGreaterThanOrEqual(atLeast);
@@ -55,7 +60,7 @@ test.each([
   60_000,
 );
 
-test("a signature that is kept does not keep the message that it came in, which is a buffer of Node", () => {
+test("copies decoded signatures so that they do not retain the frame's Buffer", () => {
   const bytes = new Uint8Array(64);
   const listing = answerOf([["x", { image: imageOf(1), signatures: [{ timestamp: WALL, bytes }] }]]);
   const upload = { path: pathOf("x"), image: imageOf(1), timestamp: WALL, signatures: [bytes] };
@@ -72,7 +77,7 @@ function signaturesIn(value: unknown): readonly Uint8Array[] {
   return typeof value === "object" && value !== null ? Object.values(value).flatMap(signaturesIn) : [];
 }
 
-test("what an image takes in a listing is never more than it is counted for", () => {
+test("never underestimates the encoded size of a listing entry", () => {
   for (const name of ["a", "n".repeat(255), "é".repeat(100)])
     for (const count of [1, 2, VERSION_SIGNATURES_MAX])
       for (const timestamp of [0, WALL, Number.MAX_SAFE_INTEGER]) {
@@ -83,7 +88,7 @@ test("what an image takes in a listing is never more than it is counted for", ()
       }
 });
 
-test("an upload that would make a listing too long is refused, and what replaces as much is taken", () => {
+test("rejects an upload that would make the listing too large, but accepts a replacement of the same size", () => {
   const rig = createRig();
   rig.start();
   rig.open(2);
@@ -99,7 +104,7 @@ test("an upload that would make a listing too long is refused, and what replaces
   expect(rig.pending.map(({ request }) => request.kind)).toContain("put_promise");
 });
 
-test("a listing is read as the codec would read it, also when a byte of it was changed", () => {
+test("the fast listing decoder agrees with the generic CBOR decoder, even when a byte is corrupted", () => {
   const states = fc.record({
     image: fc.nat(255).map(imageOf),
     signatures: fc.array(
@@ -115,7 +120,7 @@ test("a listing is read as the codec would read it, also when a byte of it was c
     fc.property(listings, changes, (listing, change) => {
       const frame = encodeFrame(answerOf(listing));
       if (change !== null) frame[1 + (change[0] % (frame.length - 1))] = change[1];
-      // The same array with an open end, which no server writes.
+      // Re-encode the frame as an indefinite-length array, which no server sends, to force the generic decoder.
       const odd = Uint8Array.of(0x9f, ...frame.subarray(1), 0xff);
       const [usual, byCodec] = [decodeFrame(frame), decodeFrame(odd)];
       seen.add(usual.ok);
@@ -127,10 +132,10 @@ test("a listing is read as the codec would read it, also when a byte of it was c
   expect(seen.size).toBe(2);
 });
 
-test("an answer of more items than any listing has is refused before it is decoded", () => {
+test("rejects a response with more CBOR items than any valid listing before decoding it", () => {
   const frame = encodeFrame(answerOf([]));
-  const items = new Uint8Array(CBOR_ITEMS_MAX * 2).fill(0xa0); // empty maps, a byte each
-  const many = Uint8Array.of(...frame.subarray(0, -1), 0x9a, 0, 0x03, 0x0d, 0x40); // a list of 200,000
+  const items = new Uint8Array(CBOR_ITEMS_MAX * 2).fill(0xa0); // Each byte is an empty map.
+  const many = Uint8Array.of(...frame.subarray(0, -1), 0x9a, 0, 0x03, 0x0d, 0x40); // Header of a 200,000-item array.
   const bytes = new Uint8Array(many.length + items.length);
   bytes.set(many);
   bytes.set(items, many.length);
@@ -142,7 +147,7 @@ test("an answer of more items than any listing has is refused before it is decod
   });
 });
 
-test("a listing that cannot be read is a problem for as long as it comes", () => {
+test("reports an invalid listing as a problem, which expires once the peer stops sending it", () => {
   const rig = createRig();
   rig.start();
   const hear = () => rig.gossip(1, { ...NOTHING, baseDirs: new Map([["/site" as VPath, DIGEST]]) });
@@ -151,7 +156,7 @@ test("a listing that cannot be read is a problem for as long as it comes", () =>
   rig.feed({ kind: "conn_open", conn, address: "10.0.0.1:24783" as never, side: "dialled" });
   const [call] = rig.node.links.conns.get(conn)?.calls.keys() ?? [];
   const frame = encodeFrame({ ...answerOf([]), id: call ?? 0 } as Message);
-  frame[frame.length - 1] = 0x80; // a list in the place of a map
+  frame[frame.length - 1] = 0x80; // Replace the map with an array.
   rig.feed({ kind: "frame", conn, bytes: frame });
   expect([...rig.node.problems.list]).toEqual([
     [

@@ -1,3 +1,7 @@
+/**
+ * Tests which image names are accepted, and that the file names derived from them are unique and compatible with
+ * 0.6.12.
+ */
 import { readFileSync } from "node:fs";
 import fc from "fast-check";
 import { expect, test } from "vitest";
@@ -21,10 +25,10 @@ import { textOfByteString } from "../../../kernel/text.ts";
 
 const vectors: Record<string, string> = JSON.parse(readFileSync("test/vectors/paths.json", "utf8"));
 const PATH = parseVPath("/project/app/v1.2.3") as VPath;
-const TAG = "z".repeat(16); // the longest
+const TAG = "z".repeat(16); // The longest possible tag.
 const IMAGE = parseImageId("2a74fd7919473f3dde830ee4a8e3e108a6954731a319e9198ef483f9c9e82992");
 
-test("files lie where 0.6.12 puts and looks for them", () => {
+test("uses the same file locations as 0.6.12", () => {
   if (IMAGE === null) throw new Error("the vector's id");
   expect([...indexFolders(IMAGE), indexFile(IMAGE)].join("/")).toBe(vectors["index_file"]);
   expect([...stateFolders(PATH), stateFile("v1.2.3")].join("/")).toBe(vectors["state_when_complete"]);
@@ -34,7 +38,7 @@ test("files lie where 0.6.12 puts and looks for them", () => {
   );
 });
 
-test("what 0.6.12 may meet of ours has its prefixes of temporary names", () => {
+test("gives temporary files the prefixes that 0.6.12 recognises as temporary", () => {
   expect(stageName("v1", "t0")).toBe(".tmp.v1.t0");
   expect(trashName("v1", "t0")).toBe(".tmp.old.v1.t0");
   expect(foreignName("v1", "t0")).toBe(".tmp.foreign.v1.t0");
@@ -52,11 +56,11 @@ test.each([
   ["/a/foo.new.state", "reserved_name"],
   [`/a/${"x".repeat(IMAGE_NAME_BYTES_MAX + 1)}`, "name_too_long"],
   [`/a/${"ä".repeat(IMAGE_NAME_BYTES_MAX / 2 + 1)}`, "name_too_long"],
-])("%s is refused as %s", (path, code) => {
+])("rejects %s with %s", (path, code) => {
   expect(checkImageName(parseVPath(path) as VPath)).toMatchObject({ ok: false, code });
 });
 
-test("every name of an allowed image is one component, and no two kinds of name meet", () => {
+test("derives distinct file names of legal length from any two valid image names", () => {
   const names = fc.oneof(
     fc.string({
       minLength: 1,
@@ -88,7 +92,7 @@ test("every name of an allowed image is one component, and no two kinds of name 
   expect(allowed).toBeGreaterThan(20);
 });
 
-test("of a name that leaves no room for what goes around it whole letters stay, and two of them never meet", () => {
+test("shortens a very long name at a character boundary, and keeps the derived names distinct", () => {
   const madeOf = (name: string) => [
     stageName(name, TAG),
     trashName(name, TAG),

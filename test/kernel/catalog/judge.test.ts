@@ -1,3 +1,4 @@
+/** Tests the admission rules exhaustively against an independent decision table. */
 import { expect, test } from "vitest";
 import { type Entry, type Promised, NOTHING } from "../../../kernel/catalog/catalog.ts";
 import { rareAt } from "../../../kernel/catalog/rare.ts";
@@ -34,7 +35,7 @@ const uploadOf = ({ oldImage, ...rest }: Asked): Upload => ({
 });
 
 type Case = { entry: Entry; offer: Asked; appendOnly: boolean };
-/** Rows are tried from the top, the first whose conditions all hold answers. */
+/** A row of the decision table. The first row whose conditions all hold gives the expected result. */
 type Row = readonly [answer: string, ...conditions: ((of: Case) => boolean)[]];
 
 const isAppend = (of: Case) => of.offer.mode === "append";
@@ -100,7 +101,7 @@ function* cases(): Generator<Case> {
   }
 }
 
-test("every combination is answered as in the table, and nothing is changed by asking", () => {
+test("decides every combination as the decision table does, without modifying its input", () => {
   const reached = new Map<string, number>();
   for (const one of cases()) {
     const before = JSON.stringify(one);
@@ -130,7 +131,7 @@ test("every combination is answered as in the table, and nothing is changed by a
   expect(new Set(reached.keys())).toEqual(new Set(TABLE.map(([answer]) => answer)));
 });
 
-test("a newer signing of the same image replaces its list, one at the same time is added, an older one is not", () => {
+test("replaces an image's signatures with newer ones, merges those of the same timestamp and ignores older ones", () => {
   const entry: Entry = { ...NOTHING, committed: version(5, "0a", 1) };
   const ask = (timestamp: number, seed: number) =>
     judge(
@@ -148,7 +149,7 @@ test("a newer signing of the same image replaces its list, one at the same time 
   expect(ask(4, 2)).toMatchObject({ version: version(5, "0a", 1), changed: false });
 });
 
-test("what replaces never goes back: the head after a start is greater than before", () => {
+test("never starts a download of a version older than the current one", () => {
   let starts = 0;
   for (const { entry, offer, appendOnly } of cases()) {
     if (judge(entry, uploadOf(offer), rules(appendOnly), NOW).kind !== "start") continue;

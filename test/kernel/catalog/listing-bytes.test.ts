@@ -1,4 +1,4 @@
-/** Listings that are changed entry by entry, or given in part, beside those that are made whole. */
+/** Compares incrementally updated listings and partial listings with listings that are built from scratch. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import {
@@ -39,7 +39,7 @@ const change = fc.record({
   count: fc.integer({ min: 1, max: 3 }),
 });
 
-test("the kept bytes are those of 0.6.12 after any changes, also where the head gets longer", () => {
+test("the cached encoding matches the 0.6.12 encoding after any changes, even when the CBOR header grows", () => {
   const rounds = fc.array(fc.array(change, { maxLength: 3 }), { minLength: 5, maxLength: 20 });
   fc.assert(
     fc.property(fc.constantFrom(1, 22, 254), rounds, (entries, all) => {
@@ -67,7 +67,7 @@ test("the kept bytes are those of 0.6.12 after any changes, also where the head 
   );
 });
 
-test("a change reads no other entry, and a commit leaves the bytes as they were", () => {
+test("updates one entry without reading the others, and leaves the encoding unchanged on commit", () => {
   const catalog = createCatalog();
   let reads = 0;
   for (let at = 0; at < 500; at++) {
@@ -89,7 +89,7 @@ test.each([
   ["rise", (at: number) => at],
   ["fall", (at: number) => 1_000 - at],
   ["repeat", (at: number) => (at * 7) % 5],
-])("the newest entries are those that a sort of all puts first, where times %s", (_, timeOf) => {
+])("selects the same newest entries as a full sort when timestamps %s", (_, timeOf) => {
   const sorted = Array.from(
     { length: 1_000 },
     (__, at) => [String(at), version(timeOf(at))] as const,
@@ -99,7 +99,7 @@ test.each([
   );
 });
 
-test("a part has what the whole listing has of its names, and is never long", () => {
+test("returns a partial listing that matches the full listing and has at most 256 entries", () => {
   const catalog = catalogOf(1_000);
   setHidden(catalog, pathOf(999), true);
   const whole = listingOf(catalog, BASE);

@@ -1,3 +1,4 @@
+/** Tests the invalidation and eviction of cached listings. */
 import { expect, test } from "vitest";
 import {
   createCatalog,
@@ -17,7 +18,7 @@ const version = (timestamp: number): Version => ({
   signatures: [new Uint8Array(64)],
 });
 
-test("a listing is made once for all peers that ask, and anew after each change", () => {
+test("reuses a cached listing until the base directory changes", () => {
   const [catalog, cache] = [createCatalog(), createListingCache()];
   const changes = [
     () => putCommitted(catalog, "/k/a" as VPath, version(1)),
@@ -41,7 +42,7 @@ test("a listing is made once for all peers that ask, and anew after each change"
   expect(cache).toEqual(createListingCache());
 });
 
-test("listings in memory have a bound together, and the one that was asked for last stays", () => {
+test("evicts the least recently used listing when the cache is full", () => {
   const [catalog, cache] = [createCatalog(), createListingCache(10)];
   for (const base of ["a", "b", "c"])
     for (let at = 0; at < 4; at++) putCommitted(catalog, `/${base}/${at}` as VPath, version(1));

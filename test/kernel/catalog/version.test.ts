@@ -1,3 +1,4 @@
+/** Tests the ordering and merging of versions, on which the convergence of servers depends. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import type { ImageId } from "../../../kernel/ids.ts";
@@ -11,7 +12,7 @@ import {
 } from "../../../kernel/catalog/version.ts";
 import { compareBytes } from "../../../kernel/text.ts";
 
-/** Few timestamps, images and signatures, so that ties are the rule. */
+/** Generates versions from a small set of timestamps, images and signatures, so that ties are common. */
 const versions: fc.Arbitrary<Version> = fc
   .tuple(
     fc.integer({ min: 0, max: 2 }),
@@ -24,7 +25,7 @@ const versions: fc.Arbitrary<Version> = fc
     signatures: seeds.map((seed) => new Uint8Array(64).fill(seed)).toSorted(compareBytes),
   }));
 
-test("merging does not depend on order, grouping or repetition, and never goes back", () => {
+test("merging versions is commutative, associative, idempotent and monotonic", () => {
   let ties = 0;
   fc.assert(
     fc.property(versions, versions, versions, (a, b, c) => {
@@ -47,7 +48,7 @@ const version = (timestamp: number, image: string): Version => ({
   signatures: [new Uint8Array(64)],
 });
 
-test("the later timestamp wins, and of equal ones the greater image id", () => {
+test("prefers the later timestamp, and breaks ties by the greater image ID", () => {
   expect(mergeVersions(version(2, "00"), version(1, "ff"))).toEqual(version(2, "00"));
   expect(mergeVersions(version(1, "9f"), version(1, "a0"))).toEqual(version(1, "a0"));
 });
@@ -57,7 +58,7 @@ const signature = (timestamp: number, seed: number) => ({
   bytes: new Uint8Array(64).fill(seed),
 });
 
-test("a version is what was signed last, whatever the order of the list", () => {
+test("derives a version from the newest signatures, regardless of their order", () => {
   const image = "0a".repeat(32) as ImageId;
   const state = {
     image,
@@ -71,7 +72,7 @@ test("a version is what was signed last, whatever the order of the list", () => 
   expect(versionOf({ image, signatures: [] })).toBeNull();
 });
 
-test("a version survives its state", () => {
+test("round-trips a version through its signed state", () => {
   fc.assert(
     fc.property(versions, (one) => {
       expect(versionOf(stateOf(one))).toEqual(one);

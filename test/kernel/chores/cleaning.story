@@ -1,7 +1,8 @@
-// How long a replaced tree stays whole for its readers, and what happens when the disk does not let go of it.
+// Deletion of replaced trees: the grace period for applications that still read them, and retries after a failed
+// deletion.
 define displaced: start peers=0; put a A@0; skip 3s; watch delete_old problems=what
 
-# a replaced tree stays for as long as is set
+# deletes a replaced tree only after the configured grace period
 start oldTreeGraceMs=10min; put a A@0; watch delete_old; skip 590s
 ----
   nothing
@@ -9,14 +10,14 @@ skip 11s
 ----
   after 11s: disk delete_old /site/a
 
-# of one path the newest eight stay
+# keeps at most the eight newest replaced trees of a path during the grace period
 start oldTreeGraceMs=10min; repeat 10: put a I%@%
 watch delete_old=stage; wait 1s
 ----
   after 1s: disk delete_old /site/a stage=stage-A
   after 1s: disk delete_old /site/a stage=stage-B
 
-# replaced trees go when room gets short, before an upload is refused
+# deletes replaced trees early when disk space is low, before rejecting an upload
 start oldTreeGraceMs=10min; put a A@1; put a B@2; watch delete_old answer
 space root=null freeBytes=1; upload b C@0; done put_promise; wait 1s
 ----
@@ -26,7 +27,7 @@ space root=null freeBytes=1; upload c D@0
 ----
   to c1: refused /site/c D no_space
 
-# a displaced tree that cannot be deleted is tried again, each time later, and told until it is gone
+# retries a failed deletion with exponential backoff, and reports a problem until it succeeds
 displaced; repeat 9: fail delete_old io "unlink: EIO"; wait 2min until=delete_old
 done delete_old; wait 2min
 ----
@@ -40,19 +41,19 @@ done delete_old; wait 2min
   after 1min: disk delete_old /site/a (3 times)
   problem over: cleanup of /site/a
 
-# a tree that belongs to a promise is not asked for again
+# does not retry deleting a tree that belongs to a pending upload
 displaced; fail delete_old stage_incomplete; wait 2min
 ----
   nothing
 
-# a promise that has lost is dropped in the end
+# retries aborting a superseded pending upload until the abort succeeds
 has a A@0 promised=B@-1; start; watch abort problems; fail abort; wait 1s; done abort
 ----
   problem: cleanup of /site/a
   after 1s: disk abort /site/a
   problem over: cleanup of /site/a
 
-# leftovers of a directory that is not served any more, or has moved, are left alone
+# stops retrying a deletion when its directory is removed from the configuration or moved
 define left: displaced; watch delete_old problems; fail delete_old
 left; config; wait 2min
 ----
@@ -63,7 +64,7 @@ left; config site root=/mnt/site; done adopt; wait 2min
   problem: cleanup of /site/a
   problem over: cleanup of /site/a
 
-# the problem names every tree that remains, and lasts while a retry is in flight
+# lists every undeleted tree in the problem, and keeps the problem open while a retry is in flight
 start peers=0; put a A@0; put a B@1; skip 3s; watch problems=what
 fail delete_old io "at one"; fail delete_old io "at two"; wait 1s; done delete_old
 ----

@@ -1,10 +1,12 @@
-// An image gets room only if the reserve stays free, or if it frees room itself. The reserve is 2 MiB, and 32 blocks are 1 MiB.
+// Disk space reservations: a download gets space only if the free-space reserve stays intact, or if the new version
+// frees space itself.
+// In these tests the reserve is 2 MiB, and 32 blocks are 1 MiB.
 define free: space totalBytes=64MiB freeBytes=$*
 define server: has a A@-1; start peers=1; free $*
 define index: done load_index blocks=$*
 define empty: done prepare_stage missing=all $*
 
-# an image that would eat the reserve is given up after one more look, and taken again when it fits
+# aborts a download that still does not fit after a second measurement, and accepts the image again once it fits
 server 9MiB; watch receipts problems=what; upload b B@0; done put_promise; index 256; empty; count GetBlock
 ----
   GetBlock: 0 so far
@@ -20,21 +22,21 @@ free 10MiB; wait 1s; lists n1 b=B@0
   problem over: download /site/b
   verify
 
-# room that was made just before the upload counts
+# continues a download when the second measurement finds newly freed space
 server 9MiB; upload b B@0; done put_promise; index 256; empty; watch GetBlock
 wait 1s; free 10MiB; index 256; empty; page /status/ problems
 ----
   to c1: GetBlock (16 times)
   /status/ problems=[]
 
-# an image that is larger than the disk is given up at once
+# immediately aborts the download of an image that is larger than the disk
 server 60MiB; watch receipts; upload b B@0; done put_promise; index 2016; empty
 ----
   to c1: AbortedImage /site/b B no_space
 
-# two downloads do not get the same room, also with a look between them
+# does not reserve the same space for two downloads, even if free space is measured between them
 define fetch: upload $*; done put_promise; index 128; empty
-define rests: watch load_index; wait 1s // a download without room begins anew
+define rests: watch load_index; wait 1s // A download that gets no space starts over.
 server 9MiB; fetch b B@0; fetch c C@0; rests
 ----
   after 1s: disk load_index C
@@ -42,7 +44,7 @@ server 9MiB; fetch b B@0; free 9MiB; fetch c C@0; rests
 ----
   after 1s: disk load_index C
 
-# linked files take no room, and copied ones do
+# reserves space for copied files but not for hard-linked files
 define whole: server 3MiB; watch prepare_stage=copyBytesMax commit; upload b B@0; done put_promise; index 256; done prepare_stage $*
 whole linkedBytes=8MiB
 ----
@@ -52,7 +54,7 @@ whole reusedBytes=8MiB
 ----
   disk prepare_stage /site/b B copyBytesMax=524288
 
-# below the reserve a version is replaced by an empty or a small one
+# allows an empty or small replacement when free space is below the reserve
 define replace: server 1.5MiB; watch commit GetBlock receipts; upload a B@0; done put_promise; index $*
 replace 0; empty replacedBytes=20MiB
 ----
@@ -60,32 +62,32 @@ replace 0; empty replacedBytes=20MiB
 replace 16; empty replacedBytes=20MiB
 ----
   to c1: GetBlock (16 times)
-replace 32; empty replacedBytes=20MiB // it would take most of the rest
+replace 32; empty replacedBytes=20MiB // This would use most of the remaining space.
 ----
   to c1: AbortedImage /site/a B no_space
-replace 16; empty replacedBytes=0.25MiB // it is larger than the one before
+replace 16; empty replacedBytes=0.25MiB // The new version is larger than the old one.
 ----
   to c1: AbortedImage /site/a B no_space
 
-# a download keeps its reservation below the reserve, also after a disk error
+# keeps a download's reservation after a disk error, even if free space falls below the reserve
 server 9MiB; upload b B@0; done put_promise; index 32; empty; done GetBlock; fail write_block io
 free 1MiB; wait 1s; watch GetBlock receipts; index 32; empty
 ----
   to c1: GetBlock (16 times)
 
-# a resumed stage that needs more than its reservation does not get the reserve
+# aborts a resumed download that needs more than its reservation when only the reserve is left
 server 9MiB; upload b B@0; done put_promise; index 32; done prepare_stage; fail commit stage_incomplete
 free 1MiB; wait 1s; watch GetBlock receipts; index 32; empty
 ----
   to c1: AbortedImage /site/b B no_space
 
-# a download that waits after a disk error keeps its reservation across a measurement
+# keeps the reservation of a download that is backing off from a disk error when free space is measured again
 server 9MiB; upload b B@0; done put_promise; index 128; empty; done GetBlock; fail write_block io; free 9MiB
 watch GetBlock; upload c C@0; done put_promise; done load_index blocks=128; empty
 ----
   nothing
 
-# the copies of a commit are reserved, or the upload is refused
+# reserves space for the copies that a commit makes, and aborts the upload if they do not fit
 define renamed: server $*; watch commit=copyBytesMax receipts; upload b B@0; done put_promise; index 256; done prepare_stage pendingBytes=8MiB
 renamed 10MiB; done commit; page /status/ transfer.linked.bytes transfer.reused.bytes
 ----
@@ -96,19 +98,19 @@ renamed 9MiB; wait 1s; free 9MiB; index 256; done prepare_stage pendingBytes=8Mi
 ----
   to c1: AbortedImage /site/b B no_space
 
-# a commit that needs an unreserved copy prepares the stage again, and reports no problem
+# prepares the stage again without reporting a problem when the commit needs an unreserved copy
 server 9MiB; upload b B@0; done put_promise; index 32; done prepare_stage; watch problems commit=copyBytesMax
 fail commit copy_unreserved; wait 1s; index 32; done prepare_stage pendingBytes=1MiB
 ----
   disk commit /site/b B copyBytesMax=1048576
 
-# simultaneous preparations do not get the same space
+# does not give the same space to two stages that are prepared concurrently
 server 10MiB; watch prepare_stage=copyBytesMax; upload b B@0; done put_promise; index 256; upload c C@0; done put_promise; index 256
 ----
   disk prepare_stage /site/b B copyBytesMax=4194304
   disk prepare_stage /site/c C copyBytesMax=2097152
 
-# deferred copies are made as soon as their space is reserved
+# makes deferred copies as soon as space is reserved for them
 server 10MiB; watch prepare_stage=copyBytesMax GetBlock commit; upload b B@0; done put_promise; index 192; empty hasDeferredCopies=true
 ----
   disk prepare_stage /site/b B copyBytesMax=4194304
@@ -117,12 +119,12 @@ done prepare_stage reusedBytes=6MiB
 ----
   disk commit /site/b B
 
-# directories need space too
+# counts directories towards the space that a download needs
 server 9MiB; upload b B@0; done put_promise; index 192; watch GetBlock; empty directoryBytes=2MiB
 ----
   nothing
 
-# a stage that does not fit requests a measurement after running deletions, and is prepared again as soon as it arrives
+# measures free space after running deletions finish, then prepares a stage that did not fit again
 start oldTreeGraceMs=1min; put a A@10; put a B@20; free 9MiB; upload b C@30; done put_promise; index 256; empty
 watch measure_space delete_old; wait 1s; index 256; empty; wait 1s
 ----

@@ -1,6 +1,7 @@
-// The mark of a run that ended in order, and what a start makes of it.
+// Shutdown: when the server writes its clean-shutdown marker and transfer counters, and how the marker affects the next
+// start.
 
-# after a run that was cut, images are read again at once; after one that ended in order they have time
+# scrubs images immediately after an unclean shutdown, but not after a clean one
 has a A@0; start wasClean=false; watch scrub_shape; wait 1s
 ----
   after 1s: disk scrub_shape /site/a A
@@ -8,7 +9,7 @@ has a A@0; start; watch scrub_shape; wait 1s
 ----
   nothing
 
-# a run that ends at rest is marked, after all else that is written of it
+# writes the clean-shutdown marker last when an idle server stops
 has a A@0; start; watch disk save_time stopped; stop; done save_transfer
 ----
   disk save_transfer
@@ -18,23 +19,23 @@ done mark_clean
 ----
   stopped
 
-# a run that ends while something is written is not marked
+# does not write the clean-shutdown marker while a disk write is in flight
 start; upload a A@0; done put_promise load_index; stop; open
 ----
   open: prepare_stage /site/a A, save_transfer
 
-# a start that has failed or has not looked writes nothing of a server that it does not know
+# writes nothing at shutdown if recovery failed or has not finished
 begin; fail recover locked; watch disk save_time stopped; stop
 begin; watch disk save_time stopped; stop
 ----
   stopped (2 times)
 
-# a server that is about to end takes no more questions
+# ignores new requests during shutdown
 has a A@0; start; watch GetBaseDir Error; send c1 GetBaseDir; stop; send c1 GetBaseDir
 ----
   to c1: answer GetBaseDir
 
-# counters that a file has near the end of all numbers stay there, and are written again
+# caps transfer counters at the largest safe integer, and still saves them
 define top: start transfer={fetched=$* reused=$* linked=$* served=$*}
 top {bytes=9007199254740988 blocks=9007199254740991}; upload a A@0; done put_promise load_index blocks=2
 done prepare_stage missing=[0] reusedBytes=9 linkedBytes=9; done GetBlock write_block

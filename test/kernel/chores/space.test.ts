@@ -1,4 +1,4 @@
-/** When a disk is short, and what a start says of one that it cannot write to. */
+/** Tests the threshold for low disk space, and the start-up error for an unwritable database disk. */
 import { expect, test } from "vitest";
 import { isShort, RESERVE_BYTES_MAX } from "../../../kernel/chores/space.ts";
 import { FsFailure, type RootName } from "../../../kernel/storage/call.ts";
@@ -12,11 +12,11 @@ test.each([
   [32_000_000, 999_999, true],
   [32_000_000, 1_000_000, false],
   [0, 0, false],
-])("of %i bytes %i free: short is %s", (totalBytes, freeBytes, expected) => {
+])("checks a disk of %i bytes with %i free for low space: %s", (totalBytes, freeBytes, expected) => {
   expect(isShort({ root: null, totalBytes, freeBytes })).toBe(expected);
 });
 
-test("a start that the disk of the database prevents names its folder and the remedy", () => {
+test("names the database directory and the remedy when a read-only disk prevents start-up", () => {
   const program = programOf({ kind: "recover", keys: [], tag: "a" }, { db: "/srv/db" as RootName });
   program.next();
   expect(program.throw(new FsFailure("read_only", "root", "EROFS")).value).toEqual({

@@ -1,4 +1,4 @@
-/** While a newer version of a path arrives, the one that is there is shown, and can be read. */
+/** Tests that the committed version of a path stays visible to clients while a newer version is downloading. */
 import { expect, test } from "vitest";
 import { arrivingIn } from "../../../kernel/client/arriving.ts";
 import type { MonoMs, UnixMs } from "../../../kernel/ids.ts";
@@ -12,7 +12,7 @@ import { addressOf, createRig, found, imageOf, pathOf, type Rig, stateOf, WALL }
 const PATH = pathOf("a");
 const [OLD, NEW] = [imageOf(1), imageOf(2)];
 
-/** The old image is there, and the new one is promised. */
+/** Returns a server that has committed the old image and has a pending upload of the new one. */
 function arriving(): Rig {
   const rig = createRig();
   rig.start([found(PATH, stateOf(OLD, WALL - 1_000))]);
@@ -22,7 +22,7 @@ function arriving(): Rig {
   return rig;
 }
 
-test("the page of downloads has the version that is there meanwhile, with its signatures", () => {
+test("the downloads page includes the currently committed version with its signatures", () => {
   const { node } = arriving();
   const page = statusPage(node, "/downloading/");
   if (!isPage(page)) throw new Error("a page is an object");
@@ -32,7 +32,7 @@ test("the page of downloads has the version that is there meanwhile, with its si
   expect(arrivingIn(page, pathOf("b"))).toBeNull();
 });
 
-test("where nothing was, nothing is there meanwhile; a page of 0.6.12 does not say", () => {
+test("reports the committed version as null for a new path, and as unknown for a 0.6.12 server", () => {
   const rig = createRig();
   rig.start();
   rig.open(2);
@@ -49,7 +49,7 @@ test("where nothing was, nothing is there meanwhile; a page of 0.6.12 does not s
   expect(arrivingIn(theirs, PATH)).toEqual({ image: NEW, committed: undefined, hasSource: true, hold: null });
 });
 
-test("status shows both versions: the one that is there is complete, the other one on its way", () => {
+test("a survey reports the old version as complete and the new version as downloading", () => {
   const { node } = arriving();
   const now = { mono: 0 as MonoMs, wall: 0 as UnixMs };
   const survey = createSurvey({ path: PATH, entryPoints: ["n0"], deadlineMs: 1_000 }, now);
@@ -68,7 +68,7 @@ test("status shows both versions: the one that is there is complete, the other o
   ]);
 });
 
-test("base64 is read as it was written, and nothing else is", () => {
+test("round-trips base64 and rejects malformed input", () => {
   for (let length = 0; length < 70; length++) {
     const bytes = Uint8Array.from({ length }, (_, at) => at * 37 + length);
     expect(fromBase64(toBase64(bytes))).toEqual(bytes);

@@ -1,4 +1,4 @@
-/** What differs between servers while a new version comes, and what does not. */
+/** Tests how an audit distinguishes real differences between servers from a rollout in progress. */
 import { expect, test } from "vitest";
 import { type Finding, judged, mayBeChanging, nowhere, stalledAt } from "../../../kernel/client/audit.ts";
 import type { Address, ImageId, VPath } from "../../../kernel/ids.ts";
@@ -50,29 +50,50 @@ const unlisted: Finding = { kind: "not_as_listed", detail: "" };
 const corrupt: Finding = { kind: "corrupt_index", detail: "", differences: [] };
 
 test.each([
-  ["fetches what is newest, and sends what was there", FETCHING, unlisted, null, [FETCHING], "arriving"],
-  ["shows the version before meanwhile", SHOWS_BEFORE, null, null, [SHOWS_BEFORE], "arriving"],
-  ["shows the version before, which is expected", SHOWS_BEFORE, null, OLD, [SHOWS_BEFORE], "ok"],
-  ["has not begun while others fetch", BEFORE, wrong(OLD), null, [BEFORE, FETCHING], "arriving"],
-  ["has nothing yet while others fetch", EMPTY, { kind: "absent" }, NEW, [EMPTY, FETCHING], "arriving"],
-  ["has the version before, and no server fetches", BEFORE, wrong(OLD), null, [BEFORE, AFTER], "wrong_image"],
-  ["has what is newer than what others fetch", AFTER, wrong(NEW), null, [AFTER, BEFORE], "wrong_image"],
-  ["fetches something else than is expected", FETCHING, wrong(OLD), OTHER, [FETCHING], "wrong_image"],
-  ["says what keeps the image away", FULL, wrong(OLD), null, [FULL, FETCHING], "wrong_image"],
-  ["sends an index that is damaged", FETCHING, corrupt, null, [FETCHING], "corrupt_index"],
   [
-    "has no directory for it",
+    "downloads the newest image and still sends the old one",
+    FETCHING,
+    unlisted,
+    null,
+    [FETCHING],
+    "arriving",
+  ],
+  ["lists the previous version during the download", SHOWS_BEFORE, null, null, [SHOWS_BEFORE], "arriving"],
+  ["lists the previous version, which the user expects", SHOWS_BEFORE, null, OLD, [SHOWS_BEFORE], "ok"],
+  ["has not started while others are downloading", BEFORE, wrong(OLD), null, [BEFORE, FETCHING], "arriving"],
+  [
+    "has no image yet while others are downloading",
+    EMPTY,
+    { kind: "absent" },
+    NEW,
+    [EMPTY, FETCHING],
+    "arriving",
+  ],
+  [
+    "has the previous version while no server is downloading",
+    BEFORE,
+    wrong(OLD),
+    null,
+    [BEFORE, AFTER],
+    "wrong_image",
+  ],
+  ["has a newer image than the others", AFTER, wrong(NEW), null, [AFTER, BEFORE], "wrong_image"],
+  ["downloads an image other than the expected one", FETCHING, wrong(OLD), OTHER, [FETCHING], "wrong_image"],
+  ["reports a problem that blocks the download", FULL, wrong(OLD), null, [FULL, FETCHING], "wrong_image"],
+  ["sends a corrupted index", FETCHING, corrupt, null, [FETCHING], "corrupt_index"],
+  [
+    "is not configured for the path",
     server([], { isConfigured: false }),
     { kind: "absent" },
     null,
     [AFTER],
     "not_configured",
   ],
-] as const)("a server that %s", (_, own, finding, named, all, kind) => {
+] as const)("classifies a server that %s", (_, own, finding, named, all, kind) => {
   expect(judged(finding, own, named, all)?.kind ?? "ok").toBe(kind);
 });
 
-test("servers that disagree are looked at again, and those that agree are not", () => {
+test("rechecks servers only if they disagree or one of them is switching versions", () => {
   expect(mayBeChanging([null, wrong(OLD)])).toBe(true);
   expect(mayBeChanging([unlisted])).toBe(true);
   expect(mayBeChanging([wrong(OLD), wrong(OLD)])).toBe(false);
@@ -85,7 +106,7 @@ const STUCK = server(FETCHING.holdings, {
   problems: [{ about: "download /site/current", what: "nothing has arrived" }],
 });
 
-test("a download stands still where its server has a problem of that path", () => {
+test("treats a download as stalled when its server reports a problem for that path", () => {
   expect([STUCK, FETCHING, FULL].map(stalledAt)).toEqual([NEW, null, null]);
 });
 
@@ -95,7 +116,10 @@ test.each([
   [["absent", "arriving"], EMPTY, null],
   [["absent", null], EMPTY, null],
   [["absent"], STUCK, null],
-] as const)("of the findings %j it is said that no server has the path: %#", (kinds, each, expected) => {
-  const findings = kinds.map((kind): Finding | null => kind && { kind, detail: "" });
-  expect(nowhere(findings.map((finding) => ({ server: each, finding })))).toBe(expected);
-});
+] as const)(
+  "decides from the findings %j whether the path is absent everywhere (case %#)",
+  (kinds, each, expected) => {
+    const findings = kinds.map((kind): Finding | null => kind && { kind, detail: "" });
+    expect(nowhere(findings.map((finding) => ({ server: each, finding })))).toBe(expected);
+  },
+);

@@ -1,4 +1,7 @@
-/** A reader that lives on, as of a mount: what it asks for together, and what it gets. */
+/**
+ * Tests the long-lived reader that mounts use: batched block requests, modification times, and opening a version from a
+ * cached index.
+ */
 import { blake2b } from "@noble/hashes/blake2.js";
 import { describe, expect, test } from "vitest";
 import type { Effect } from "../../../kernel/effect.ts";
@@ -28,7 +31,7 @@ const blockAt = (at: number): Uint8Array => CONTENT.subarray(at * BLOCK, (at + 1
 const IMAGE = "ab".repeat(32) as ImageId;
 const TEXT = new Uint8Array([1]);
 
-/** A file of three blocks, and so many empty ones. */
+/** Builds an index with one file of three blocks and `empty` empty files. */
 function indexWith(empty: number): PackedIndex {
   const builder = createBuilder("blake2b/256", BLOCK);
   addDirectory(builder, "/" as ByteString);
@@ -40,33 +43,33 @@ function indexWith(empty: number): PackedIndex {
   return { ...body, image: IMAGE, textBytes: 1 };
 }
 
-/** `silent`: no answer ever comes; `gone`: the connection ends. */
+/** A fake server. It returns `silent` to never respond, or `gone` to close the connection. */
 type Server = (request: Request) => Response | "silent" | "gone";
 
 type Case = {
   readonly index?: PackedIndex;
   readonly offer?: Features;
   readonly times?: boolean;
-  /** The user has the index of this version. */
+  /** ID of the version whose index the caller has already cached. */
   readonly own?: ImageId;
-  /** From which look-up on the name leads to the server. */
+  /** Number of the first DNS lookup that succeeds. */
   readonly resolvesFrom?: number;
 };
 
 type Outcome = {
   readonly blocks: ReadonlyMap<number, Uint8Array>;
   readonly missed: readonly string[];
-  /** Questions for many blocks. */
+  /** The block numbers in each `GetBlocks` request. */
   readonly asked: readonly (readonly number[])[];
   readonly opened: Opened | null;
   readonly reading: Reading | null;
-  /** What had happened before the reader was ready, and when it was. */
+  /** Kinds of the effects that the reader emitted before it became ready at `readyMs`. */
   readonly before: readonly Effect["kind"][];
   readonly readyMs: number;
   readonly dials: number;
 };
 
-/** Wants all blocks at once. */
+/** Opens a version on `server`, requests all of its blocks at once and returns the outcome. */
 function open(
   server: Server,
   { index = indexWith(0), offer = ["many-blocks", "times"], times = false, own, resolvesFrom = 1 }: Case = {},
@@ -141,7 +144,7 @@ function open(
   return { blocks, missed, asked, opened, reading, before, readyMs, dials };
 }
 
-/** Has the version, and answers with all that is asked for. */
+/** A well-behaved server that has the version and returns every requested block. */
 const honest = (request: Request): Response => {
   if (request.type === "GetIndexAt") return { type: "GetIndexAt", data: TEXT, hosts: new Map() };
   if (request.type !== "GetBlocks") return { type: "Error", text: "no" };
@@ -153,7 +156,7 @@ const honest = (request: Request): Response => {
 const isWhole = ({ blocks }: Outcome): boolean =>
   [0, 1, 2].every((at) => toHex(blocks.get(at) ?? new Uint8Array()) === toHex(blockAt(at)));
 
-test("what an answer has no room for is asked for again", () => {
+test("requests blocks again that did not fit in a response", () => {
   const outcome = open((request) =>
     request.type === "GetBlocks"
       ? { type: "GetBlocks", given: bitsOf([0]), data: blockAt(request.blocks[0] ?? 0) }
@@ -163,10 +166,10 @@ test("what an answer has no room for is asked for again", () => {
   expect(isWhole(outcome)).toBe(true);
 });
 
-describe("when files were changed", () => {
+describe("file modification times", () => {
   const timeOf = (entry: number): number => 1_700_000_000_123 + entry;
 
-  /** Answers with the times of so many entries. */
+  /** Returns a server that reports the modification times of `count` entries. */
   const dated = (count: number): Server => {
     return (request) => {
       if (request.type !== "GetTimes") return honest(request);
@@ -178,7 +181,7 @@ describe("when files were changed", () => {
     };
   };
 
-  test("is asked for range after range, before the version is open", () => {
+  test("are fetched in consecutive ranges before the version opens", () => {
     const index = indexWith(2 * TIMES_ENTRIES);
     const { entryCount } = index;
     const outcome = open(dated(entryCount), { index, times: true });
@@ -199,11 +202,11 @@ describe("when files were changed", () => {
     ["refuses", instead({ type: "Error", text: "no" }), {}, 1],
     ["sends too few", dated(1), {}, 1],
     ["sends too many", dated(3), {}, 1],
-    ["sends something else", instead({ type: "GetBlock", data: TEXT }), {}, 1],
+    ["sends the wrong response type", instead({ type: "GetBlock", data: TEXT }), {}, 1],
     ["sends nothing", instead("silent"), {}, 1],
     ["closes the connection", instead("gone"), {}, 2],
-    ["does not know the question", instead("gone"), { offer: ["many-blocks"] }, 1],
-  ])("stays unknown where the server %s, and the version opens all the same", (_, server, more, dials) => {
+    ["does not support GetTimes", instead("gone"), { offer: ["many-blocks"] }, 1],
+  ])("stay unknown if the server %s, and the version still opens", (_, server, more, dials) => {
     const outcome = open(server, { times: true, ...more });
     expect(outcome.opened?.times).toBeNull();
     expect(outcome.readyMs).toBeLessThanOrEqual(5_250);
@@ -211,13 +214,13 @@ describe("when files were changed", () => {
     expect(outcome.dials).toBe(dials);
   });
 
-  test("is asked for only where a reader wants it", () => {
+  test("are requested only if the caller needs them", () => {
     expect(open(dated(2)).opened?.times).toBeNull();
   });
 });
 
-describe("a version whose index the user has", () => {
-  test("is open before any server is looked up, and its blocks come when one is found", () => {
+describe("a reader with a cached index", () => {
+  test("opens the version before any DNS lookup, and fetches blocks once a server is found", () => {
     for (const resolvesFrom of [1, 4]) {
       const outcome = open(honest, { own: IMAGE, times: true, resolvesFrom });
       expect(outcome.before).toEqual(["disk"]);
@@ -226,18 +229,18 @@ describe("a version whose index the user has", () => {
     }
   });
 
-  test("gives a reason for each block that no server has given in time", () => {
+  test("reports a deadline error for each block that no server delivers in time", () => {
     expect(open(honest, { own: IMAGE, resolvesFrom: Infinity }).missed).toEqual(Array(3).fill("deadline"));
     expect(open(() => "silent", { own: IMAGE }).missed).toEqual(Array(3).fill("deadline"));
   });
 
-  test("tells a server that lets none of the user's keys read from one that has lost the blocks", () => {
+  test("distinguishes a server that denies read access from one that no longer has the blocks", () => {
     const missed = (text: string) => open(() => ({ type: "Error", text }), { own: IMAGE }).missed;
     expect(missed("may_not_read")).toEqual(Array(3).fill("may_not_read"));
     expect(missed("no")).toEqual(Array(3).fill("gone"));
   });
 
-  test("does not open with the index of another one", () => {
+  test("fails to open if the cached index belongs to a different version", () => {
     const { reading, before } = open(honest, { own: "cd".repeat(32) as ImageId });
     expect(reading).toMatchObject({ ok: false, code: "index_invalid", text: TEXT });
     expect(before).not.toContain("resolve");

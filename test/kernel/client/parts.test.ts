@@ -1,4 +1,7 @@
-/** A reader of a tree asks for many blocks at once: as many as the server gives quickly, and by hashes where numbers are refused. */
+/**
+ * Tests request sizing when a client downloads a tree. Batches grow while the server responds quickly, and the reader
+ * falls back to requests by hash when the server rejects block numbers.
+ */
 import { expect, test } from "vitest";
 import { createReader, readingOf, step } from "../../../kernel/client/reader.ts";
 import type { Event } from "../../../kernel/event.ts";
@@ -19,13 +22,13 @@ const LONG = "many-blocks, long-answers";
 type Many = Extract<Request, { type: "GetBlocks" }>;
 type Server = {
   readonly offer: string;
-  /** From one answer to the next. */
+  /** Interval between consecutive responses. */
   readonly ms?: number;
-  /** Its answer to the nth question for many blocks. */
+  /** Returns the server's response to the nth `GetBlocks` request. */
   readonly many?: (request: Many, nth: number) => Response;
 };
 
-/** Reads a tree to its end. Returns the number of blocks in each question: 0 for a question by hash. */
+/** Downloads a whole tree and returns the number of blocks in each request. A request by hash counts as 0. */
 function get({ offer, ms = 1, many = fullBlocks }: Server): readonly number[] {
   let mono = 0;
   const now = () => ({ mono: mono as MonoMs, wall: 1 as UnixMs });
@@ -58,7 +61,7 @@ function get({ offer, ms = 1, many = fullBlocks }: Server): readonly number[] {
       }
       if (effect.kind !== "send_frame") continue;
       const decoded = decodeFrame(effect.bytes);
-      if (!decoded.ok || decoded.message.kind !== "request") throw new Error("a reader sends requests alone");
+      if (!decoded.ok || decoded.message.kind !== "request") throw new Error("a reader sends only requests");
       const { id, request } = decoded.message;
       const bytes = encodeFrame({ kind: "response", id, response: answerTo(request) });
       answers.push({ kind: "frame", conn: effect.conn, bytes });
@@ -70,27 +73,27 @@ function get({ offer, ms = 1, many = fullBlocks }: Server): readonly number[] {
 }
 
 test.each([
-  ["a quick server", { offer: LONG }, 32],
-  ["a quick server of a release without long answers", { offer: "many-blocks" }, 8],
-  ["a server behind a bound of bandwidth", { offer: LONG, ms: 300 }, 1],
-  ["a server of 0.6.12", { offer: "" }, 0],
-])("the longest question to %s", (_, server, blocks) => {
+  ["a fast server", { offer: LONG }, 32],
+  ["a fast server without the long-answers feature", { offer: "many-blocks" }, 8],
+  ["a bandwidth-limited server", { offer: LONG, ms: 300 }, 1],
+  ["a 0.6.12 server", { offer: "" }, 0],
+])("adapts the largest request size to %s", (_, server, blocks) => {
   expect(Math.max(...get(server))).toBe(blocks);
 });
 
-test("a server that refuses numbers is asked by hashes: it may have a newer version with the same files", () => {
+test("falls back to hashes when a server rejects block numbers, since a newer version may have the same files", () => {
   const many = (request: Many, nth: number): Response =>
     nth > 40 ? { type: "Error", text: "no such block" } : fullBlocks(request);
   expect(get({ offer: LONG, many }).at(-1)).toBe(0);
 });
 
-test("a busy server is asked by numbers again", () => {
+test("keeps requesting blocks by number after a busy response", () => {
   const many = (request: Many, nth: number): Response =>
     nth === 35 ? { type: "Error", text: BUSY } : fullBlocks(request);
   expect(get({ offer: LONG, many })).not.toContain(0);
 });
 
-test("blocks that an answer leaves out are asked for again", () => {
+test("requests blocks again that a response omits", () => {
   const many = (): Response => ({
     type: "GetBlocks",
     given: firstBits(1),

@@ -1,4 +1,7 @@
-/** The reader without a world: servers that lie, have nothing, or say nothing, one after the other. */
+/**
+ * Tests the reader state machine against fake servers that send bad data, do not have the image, or respond slowly or
+ * never.
+ */
 import { blake2b } from "@noble/hashes/blake2.js";
 import { expect, test } from "vitest";
 import type { Effect } from "../../../kernel/effect.ts";
@@ -40,7 +43,7 @@ const SEED = new Uint8Array(32).fill(7);
 const KEY = publicKeyOf(SEED) as PublicKey;
 const SIGNED_AT = 1_700_000_000_000;
 
-/** What a server lists at the path: an image, with its signature. */
+/** Returns a listing that has `image` at the test path, signed with the key derived from `seed`. */
 function listing(image: ImageId, seed = SEED): Response {
   const bytes = signWithSeed(seed, uploadPayload(PATH, image, SIGNED_AT));
   const digest = "00".repeat(32) as Digest;
@@ -65,34 +68,34 @@ const honest: Server = (request) => {
 const silent: Server = () => null;
 const empty: Server = () => ({ type: "GetIndexAt", data: null, hosts: new Map() });
 const failing: Server = () => ({ type: "Error", text: "no" });
-/** Its index takes longer than an answer may, and comes all the time. */
+/** A server whose index takes longer than the response timeout, but whose bytes keep arriving. */
 const slow: Server = (request) => honest(request);
 const SLOW_MS = 25_000;
-/** Its index takes as long, and nothing of it comes meanwhile. */
+/** A server whose index takes `SLOW_MS`, with no bytes arriving in the meantime. */
 const busy: Server = (request) => honest(request);
 const refusing: Server = () => null;
-/** Until when servers stand still. */
+/** Maps each paused server to the time at which it resumes. */
 const STOPPED = new Map<Server, number>();
 const HANDSHAKE_MS = 3_000;
-/** Its bound of bandwidth allows a block in this time. */
+/** A bandwidth-limited server that delivers one block every `BLOCK_MS`. */
 const bounded: Server = (request) => honest(request);
 const BLOCK_MS = 8_000;
-/** Servers that others name, by what their names lead to. */
+/** Subnet of the servers that the reader learns about through referrals. */
 const OTHERS_HOST = "10.0.1";
 const nameOther = (at: number): string => `${OTHERS_HOST}.${at}`;
-/** Has no such path, and names those that have. */
+/** Returns a server that does not have the path and refers the reader to the servers in `names`. */
 function naming(names: readonly string[]): Server {
   const hosts = new Map(names.map((name, at) => [String(at).padStart(32, "0") as MachineId, name]));
   return () => ({ type: "GetIndexAt", data: null, hosts });
 }
-/** What the disk of the client finds to be no index. */
+/** A server that sends an index that fails the client's validation. */
 const forged: Server = () => ({ type: "GetIndexAt", data: new Uint8Array([0]), hosts: new Map() });
 const lying: Server = (request) =>
   request.type === "GetBlock" ? { type: "GetBlock", data: new Uint8Array(32_768) } : index(request);
-/** Has lost its blocks, or will not give them. */
+/** A server that has the index but returns an error for every block. */
 const losing: Server = (request) =>
   request.type === "GetBlock" ? { type: "Error", text: "missing" } : index(request);
-/** Sends an image that none of the keys has signed. */
+/** A server whose image is signed by an untrusted key. */
 const usurping: Server = (request) =>
   request.type === "GetBaseDir" ? listing(INDEX.image, new Uint8Array(32).fill(8)) : honest(request);
 const unlisting: Server = (request) =>
@@ -100,10 +103,13 @@ const unlisting: Server = (request) =>
 const OTHER = "cd".repeat(32) as ImageId;
 const listsOther: Server = (request) => (request.type === "GetBaseDir" ? listing(OTHER) : honest(request));
 
-/** What `/downloading/` says of a server; of the others nothing comes. */
+/** The `/downloading/` page of each server that has one. Requests to other servers fail. */
 const PAGES = new Map<Server, () => object>();
 
-/** Another image is on its way to the path, and this one is there; undefined: it does not say, as 0.6.12. */
+/**
+ * Returns a server that is downloading another image while it serves `committed`. If `committed` is undefined, the page
+ * omits it, as 0.6.12 does.
+ */
 function whileArriving(committed: ImageId | null | undefined): Server {
   const server: Server = (request) => listsOther(request);
   const here = committed && {
@@ -119,10 +125,14 @@ function signatureText(image: ImageId): string {
   return `ssh-ed25519 ${Buffer.from(bytes).toString("base64")}`;
 }
 
-/** A disk that is full at the first block of a tree, and what has happened on it. */
+/** A disk that is already full when the first block is written. `done` records its completed operations. */
 type FullDisk = { readonly isFast: boolean; readonly done: string[] };
 
-/** @param disk  a tree is wanted, on this disk; else one file */
+/**
+ * Runs a reader against `servers` in virtual time until it finishes.
+ *
+ * @param disk  if set, the reader downloads the whole tree to this disk; otherwise it reads one file
+ */
 function read(
   servers: readonly Server[],
   mustExist = true,
@@ -166,12 +176,12 @@ function read(
     if (effect.kind === "resolve") {
       const isEntry = effect.name === "c";
       const hosts = isEntry ? servers.map((_, at) => `10.0.0.${at}`) : [effect.name];
-      const port = isEntry ? 1 : effect.port; // at the usual one another cluster listens
+      const port = isEntry ? 1 : effect.port; // In this test, the default port belongs to another cluster.
       const addresses = hosts.map((host) => `${host}:${port ?? 24783}` as Address);
       waiting.push({ kind: "resolved", op: effect.op, addresses });
     } else if (effect.kind === "dial") {
       const [host = "", port] = effect.address.split(":");
-      if (port !== "1") throw new Error("another cluster is asked");
+      if (port !== "1") throw new Error("the reader must not connect to another cluster");
       const server = others.get(host) ?? servers[Number(host.split(".")[3])];
       if (server !== undefined) serverOf.set(effect.conn, server);
       const closed = { kind: "conn_closed", conn: effect.conn } as const;
@@ -188,7 +198,7 @@ function read(
       waiting.push({ kind: "conn_closed", conn: effect.conn, why: "asked" });
     } else if (effect.kind === "send_frame") {
       const decoded = decodeFrame(effect.bytes);
-      if (!decoded.ok || decoded.message.kind !== "request") throw new Error("a reader asks");
+      if (!decoded.ok || decoded.message.kind !== "request") throw new Error("a reader sends only requests");
       const server = serverOf.get(effect.conn);
       const { request } = decoded.message;
       const response = server?.(request) ?? null;
@@ -238,7 +248,7 @@ function read(
   return { reading: readingOf(state), seconds: mono / 1000, digested };
 }
 
-test("the file is read whole, from the one server that has it and is honest, whatever the others do", () => {
+test("reads the whole file from the one honest server, however the others misbehave", () => {
   for (const bad of [silent, empty, failing, forged, lying, losing, usurping, unlisting, listsOther]) {
     for (const servers of [
       [bad, honest],
@@ -255,27 +265,27 @@ test("the file is read whole, from the one server that has it and is honest, wha
   }
 });
 
-test("a block that is kept does not keep the message that it came in, which may be long", () => {
+test("copies each block so that it does not retain the larger frame that carried it", () => {
   const { digested } = read([honest]);
   expect(digested.map(({ buffer }) => buffer.byteLength)).toEqual(BLOCKS.map(({ length }) => length));
 });
 
-test("an index that needs long on the line is waited for as long as it goes on coming", () => {
+test("waits for a slow index as long as bytes keep arriving", () => {
   expect(read([slow])).toMatchObject({ reading: { ok: true }, seconds: SLOW_MS / 1000 });
 });
 
-test("a server that has nothing there names others, and one of them has it", () => {
+test("follows referrals from a server that does not have the path", () => {
   const names = [nameOther(0), nameOther(1), nameOther(2)];
   const others = new Map([empty, honest, failing].map((server, at) => [nameOther(at), server]));
   const { reading, seconds } = read([naming(names)], true, true, null, others);
   expect(reading).toMatchObject({ ok: true, origin: { signers: [KEY] } });
   expect(seconds).toBe(0);
-  // A client that asks what this one server has is told of no other.
+  // A client that queries one specific server does not follow referrals.
   const alone = read([naming(names)], true, true, null, others, false);
   expect(alone.reading).toMatchObject({ ok: false, code: "nothing_there" });
 });
 
-test("of those that are named without end a few are asked, each once", () => {
+test("follows at most four referrals, and contacts each server once", () => {
   const names = Array.from({ length: 200 }, (_, at) => nameOther(at));
   const asked: string[] = [];
   const answer = naming(names);
@@ -293,33 +303,36 @@ test("of those that are named without end a few are asked, each once", () => {
   expect(new Set(asked).size).toBe(4);
 });
 
-test("that nothing is there stays the answer when those that are named say nothing until the end", () => {
+test("still reports nothing_there when the referred servers stay silent until the deadline", () => {
   const names = [1, 2, 3, 4].map(nameOther);
   const others = new Map(names.map((name) => [name, silent]));
   const { reading, seconds } = read([silent, silent, silent, naming(names)], true, true, null, others);
   expect([reading, seconds]).toMatchObject([{ code: "nothing_there" }, 60]);
 });
 
-test("a server elsewhere leads no client to a port of its own machine", () => {
+test("ignores a remote server's referral to a loopback address", () => {
   const near = "127.0.0.1";
   const { reading } = read([naming([near])], true, true, null, new Map([[near, honest]]));
   expect(reading).toMatchObject({ ok: false, code: "nothing_there" });
 });
 
-test("a path that no server has ends the read soon, with the reason", () => {
+test("fails immediately with a specific reason when no server can supply the path", () => {
   expect(read([empty, failing])).toMatchObject({ reading: { code: "nothing_there" }, seconds: 0 });
   expect(read([lying, forged])).toMatchObject({ reading: { code: "index_invalid" }, seconds: 0 });
   expect(read([])).toMatchObject({ reading: { code: "unreachable" }, seconds: 0 });
 });
 
-/** Its system takes connections, and nothing comes on them until it goes on. */
+/**
+ * Returns a server whose process is paused for `ms`. The operating system accepts its connections, but the handshake
+ * times out.
+ */
 function stoppedFor(ms: number): Server {
   const server: Server = (request) => honest(request);
   STOPPED.set(server, ms);
   return server;
 }
 
-test("silent servers are waited for 30 s, and one that refuses the connection is not", () => {
+test("waits 30 s for silent servers, but not for servers that refuse the connection", () => {
   for (const servers of [
     [silent],
     [silent, silent],
@@ -333,19 +346,19 @@ test("silent servers are waited for 30 s, and one that refuses the connection is
   expect(read([refusing, refusing])).toMatchObject({ reading: { code: "unreachable" }, seconds: 0 });
 });
 
-test("a server that stands still for a while is read when it goes on, unless another one can be read sooner", () => {
+test("reads from a paused server once it resumes, unless another server responds sooner", () => {
   expect(read([stoppedFor(26_000)])).toMatchObject({ reading: { ok: true }, seconds: 28 });
   expect(read([stoppedFor(26_000), stoppedFor(3_000), refusing]).seconds).toBeLessThanOrEqual(7);
 });
 
-test("the only server may take 25 s for an answer, and one that never sends a block is not asked for ever", () => {
+test("waits 25 s for the only server's response, but gives up on servers that never send a block", () => {
   expect(read([busy])).toMatchObject({ reading: { ok: true }, seconds: SLOW_MS / 1000 });
   const noBlocks: Server = (request) => (request.type === "GetBlock" ? null : honest(request));
   const { reading, seconds } = read([noBlocks, noBlocks]);
   expect([reading, seconds <= 40]).toMatchObject([{ code: "unreachable" }, true]);
 });
 
-test("what no trusted key has signed is no answer; without that demand it is one, and says so", () => {
+test("rejects an image without a trusted signature, or reports no signers if none is required", () => {
   for (const server of [usurping, unlisting]) {
     expect(read([server]).reading).toMatchObject({ ok: false, code: "not_signed" });
     const { reading } = read([server], true, false);
@@ -353,7 +366,7 @@ test("what no trusted key has signed is no answer; without that demand it is one
   }
 });
 
-test("a server that lists another image than it sends is asked again until it does not", () => {
+test("retries a server whose listing and index disagree until they match", () => {
   expect(read([listsOther])).toMatchObject({ reading: { code: "not_as_listed" }, seconds: 60 });
   let asked = 0;
   const settling: Server = (request) =>
@@ -364,7 +377,7 @@ test("a server that lists another image than it sends is asked again until it do
   expect(seconds).toBeLessThan(3);
 });
 
-test("while a newer version arrives, the one that is there is read, with its signatures", () => {
+test("reads the committed version and its signatures while a newer version is downloading", () => {
   const { reading, seconds } = read([whileArriving(INDEX.image)]);
   expect(reading).toMatchObject({
     ok: true,
@@ -374,16 +387,16 @@ test("while a newer version arrives, the one that is there is read, with its sig
   expect(seconds).toBe(0);
 });
 
-test("a server that does not name its present version meanwhile is believed where no signature is demanded", () => {
+test("accepts a server that omits its committed version during a download only if no signature is required", () => {
   const { reading, seconds } = read([whileArriving(undefined)], true, false);
   expect([reading, seconds]).toMatchObject([{ ok: true, origin: { timestamp: null, signers: [] } }, 0]);
   expect(read([whileArriving(undefined)]).reading).toMatchObject({ code: "not_as_listed" });
-  // It says that something else is there than it sends.
+  // The server reports a committed version that differs from the image it sends.
   for (const other of [OTHER, null])
     expect(read([whileArriving(other)], true, false).reading).toMatchObject({ code: "not_as_listed" });
 });
 
-test("a version that goes while it is read gives way to the next one", () => {
+test("restarts with the new version when the version is replaced during the read", () => {
   let refusals = 1;
   const committing: Server = (request) => {
     if (request.type === "GetBlock" && refusals > 0) {
@@ -402,7 +415,7 @@ test("a version that goes while it is read gives way to the next one", () => {
   expect(seconds).toBeLessThan(2);
 });
 
-test("of blocks that do not come it is said whether the image is another one meanwhile", () => {
+test("distinguishes missing blocks from an image that was replaced during the read", () => {
   expect(read([losing])).toMatchObject({
     reading: { code: "incomplete", detail: "10.0.0.0:1: missing" },
     seconds: 0,
@@ -415,12 +428,12 @@ test("of blocks that do not come it is said whether the image is another one mea
   expect(read([replacing]).reading).toMatchObject({ code: "gone" });
 });
 
-test("for a place alone no block is asked for", () => {
+test("requests no blocks when the caller only needs to know whether the file exists", () => {
   expect(read([lying], false).reading).toMatchObject({ ok: true, file: { executable: true } });
 });
 
-test("of a tree that cannot be written nothing is left: it is removed after the last write", () => {
-  // The disk is done with a block before the next one comes, or after all have come.
+test("removes a partial tree after the last write finishes when the disk is full", () => {
+  // A fast disk finishes each write before the next block arrives; a slow disk finishes after all have arrived.
   for (const isFast of [true, false]) {
     const done: string[] = [];
     const { reading } = read([honest], true, true, { isFast, done });
@@ -429,13 +442,13 @@ test("of a tree that cannot be written nothing is left: it is removed after the 
   }
 });
 
-test("a server that answers one after the other has time for each answer", () => {
+test("gives each response its own timeout when a server sends them sequentially", () => {
   const { reading, seconds } = read([bounded]);
   expect(reading).toMatchObject({ ok: true });
   expect(seconds).toBeGreaterThanOrEqual((BLOCKS.length * BLOCK_MS) / 1_000 - 1);
 });
 
-test("a server that answers another question is left at once", () => {
+test("abandons a server immediately when its response does not match the request", () => {
   const confused: Server = (request) => (request.type === "GetBlock" ? index(request) : honest(request));
   const { reading, seconds } = read([confused]);
   expect(reading).toMatchObject({
@@ -443,10 +456,10 @@ test("a server that answers another question is left at once", () => {
     code: "unreachable",
     detail: expect.stringContaining("does not match the request"),
   });
-  expect(seconds).toBeLessThan(5); // virtual ones
+  expect(seconds).toBeLessThan(5); // Virtual seconds.
 });
 
-test("a server that is busy is asked for the block again", () => {
+test("retries a block request after a busy response", () => {
   let asked = 0;
   const busy: Server = (request) => {
     if (request.type !== "GetBlock") return index(request);

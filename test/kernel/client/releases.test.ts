@@ -1,4 +1,7 @@
-/** What clients take for the newest version, for the one before, and for one that can be released again. */
+/**
+ * Tests how a client derives the newest version, the previous version and the version to re-release from the histories
+ * of several servers.
+ */
 import { expect, test } from "vitest";
 import {
   againIn,
@@ -29,7 +32,7 @@ function version(image: string, at: number, more: Partial<ListedVersion> = {}): 
   };
 }
 
-/** The first of its versions is present. */
+/** Builds a survey result for a server that currently serves the first of `versions`. */
 function server(
   number: number,
   versions: readonly ListedVersion[],
@@ -73,7 +76,7 @@ function seen(...servers: readonly Surveyed[]) {
   };
 }
 
-test("a server that does not tell its versions counts by the image that it lists", () => {
+test("uses the listed image of a server that does not report its version history", () => {
   const { versions, ...old } = { ...server(3, []), versions: null };
   const lists = { path: PATH, image: TWO.image, since: "", state: "complete" } as const;
   const servers = [server(1, [TWO, ONE]), server(2, [ONE]), { ...old, versions, holdings: [lists] }];
@@ -83,32 +86,32 @@ test("a server that does not tell its versions counts by the image that it lists
   ]);
 });
 
-test("the version before is the one that was signed before, also where a server is behind", () => {
+test("picks the previous version by signing time, even when a server lags behind", () => {
   const [ahead, behind] = [server(1, [BAD, TWO, ONE]), server(2, [TWO, ONE])];
   expect(seen(behind, ahead)).toEqual({ newest: "c", before: "b", again: "c" });
   expect(seen(ahead)).toEqual({ newest: "c", before: "b", again: null });
 });
 
 test.each([
-  ["by the word of a server", { ...BAD, isTakenBack: true }],
-  ["by its way back alone, as older servers show it", BAD],
-])("a version that was taken back is not the one before: %s", (_, bad) => {
+  ["a server marks it as rolled back", { ...BAD, isTakenBack: true }],
+  ["only its pre-signed rollback is listed, as on older servers", BAD],
+])("never picks a rolled-back version as the previous one: %s", (_, bad) => {
   const others = server(2, [WAY_BACK, ONE]);
   expect(seen(server(1, [WAY_BACK, bad, ONE]), others)).toEqual({ newest: "b", before: "a", again: "c" });
 });
 
-test("a version that is on its way is the newest one, and what servers show is the one before", () => {
+test("treats a downloading version as the newest, and the served version as the previous one", () => {
   const waiting = server(2, [TWO, ONE], ["c", BAD.timestamp]);
   expect(seen(waiting)).toMatchObject({ newest: "c", before: "b" });
-  // The first server of a canary release shows it already.
+  // The first server of a canary release already serves the new version.
   expect(seen(server(1, [BAD, TWO]), waiting)).toMatchObject({ newest: "c", before: "b" });
 });
 
-test("a repair of the present version is no release", () => {
+test("does not treat a repair of the current version as a new release", () => {
   expect(releasesAt([server(1, [TWO, ONE], ["b", TWO.timestamp])]).arriving).toBeNull();
 });
 
-test("an image counts once, with the time and the key of its first signing on any server", () => {
+test("counts each image once, with the time and key of its earliest signature on any server", () => {
   const first = { timestamp: SECOND, signatures: [], payload: new Uint8Array(), key: "k", comment: "ann" };
   const back = version("a", 4 * SECOND, { first });
   const { versions } = releasesAt([server(1, [version("a", 4 * SECOND), TWO, TWO]), server(2, [back, TWO])]);
@@ -118,14 +121,14 @@ test("an image counts once, with the time and the key of its first signing on an
   ]);
 });
 
-test("a version whose command has failed on each server that has it is not the one before", () => {
+test("does not pick a version as the previous one if its after hook failed on every server that has it", () => {
   const failed = { ...TWO, afterFailed: true };
   const now = version("d", 9 * SECOND);
   expect(seen(server(1, [now, failed, ONE]), server(2, [now, failed, ONE]))).toMatchObject({ before: "a" });
   expect(seen(server(1, [now, failed, ONE]), server(2, [now, TWO, ONE]))).toMatchObject({ before: "b" });
 });
 
-test("a version whose after hook failed is compared, and is a rollback target only as a last resort", () => {
+test("uses a version whose after hook failed for comparison, but as a rollback target only as a last resort", () => {
   const failed = (each: ListedVersion): ListedVersion => ({ ...each, afterFailed: true });
   const choices = (...versions: readonly ListedVersion[]) => {
     const found = releasesAt([server(1, versions)]);
@@ -137,54 +140,54 @@ test("a version whose after hook failed is compared, and is a rollback target on
   expect(choices(failed(BAD), failed(TWO), ONE)).toEqual({ compared: "b", stop: "a", rollback: "a" });
   expect(choices(failed(BAD), failed(TWO), failed(ONE))).toEqual({ compared: "b", stop: "b", rollback: "b" });
   expect(choices(BAD, failed(TWO), failed(ONE))).toEqual({ compared: "b", stop: "b", rollback: null });
-  // BAD is still in flight, so the servers serve TWO.
+  // `BAD` is still in flight, so the servers serve `TWO`.
   expect(choices(failed(TWO), failed(ONE))).toEqual({ compared: "b", stop: "b", rollback: "b" });
 });
 
-test("a version that a check keeps out everywhere can be released again as long as a server has it", () => {
+test("offers to re-release a version that a check hook rejected, as long as a server retains it", () => {
   const refused = { image: "a" as ImageId, timestamp: 9 * SECOND };
   expect(seen({ ...server(1, [TWO, ONE]), refused })).toMatchObject({ newest: "b", again: "a" });
   expect(seen({ ...server(1, [TWO]), refused })).toMatchObject({ again: null });
 });
 
-test("a rollback that has not reached all servers is repeated, and not taken back", () => {
+test("repeats a rollback that has not reached all servers instead of undoing it", () => {
   const first = { timestamp: SECOND, signatures: [], payload: new Uint8Array(), key: null, comment: null };
   const back = version("a", 9 * SECOND, { first });
   const found = { ...releasesAt([server(1, [back, TWO])]), silent: [server(2, [])] };
   expect(comingBackIn(found, 10 * SECOND)?.image).toBe("a");
   expect(comingBackIn(found, 10_000 * SECOND)).toBeNull();
   expect(comingBackIn({ ...found, silent: [] }, 10 * SECOND)).toBeNull();
-  // A server still checks it; then no server shows it yet.
+  // First one server is still checking the rollback; then no server serves it yet.
   const [slow, silent] = [server(2, [TWO, ONE], ["a", back.timestamp]), [] as const];
   const isBack = (...servers: readonly Surveyed[]): string | undefined =>
     comingBackIn({ ...releasesAt(servers), silent }, 10 * SECOND)?.image;
   expect(isBack(server(1, [back, TWO]), slow)).toBe("a");
   expect(isBack(slow)).toBe("a");
-  // A version that was taken back, and is released again, is no rollback.
+  // Re-releasing a version that was rolled back does not count as a rollback.
   const again = version("c", 9 * SECOND, { first: { ...first, timestamp: BAD.timestamp } });
   expect(
     isBack(server(1, [again, WAY_BACK, ONE]), server(2, [WAY_BACK, BAD], ["c", 9 * SECOND])),
   ).toBeUndefined();
 });
 
-test("a version that a newer one has overtaken while one server tried it is not the one before", () => {
+test("does not pick a version as the previous one if it was superseded while only a canary had it", () => {
   const [now, tried] = [version("d", 9 * SECOND), version("c", 4 * SECOND)];
   const others = [2, 3, 4].map((number) => server(number, [now, TWO, ONE]));
   expect(seen(server(1, [now, tried, TWO, ONE]), ...others).before).toBe("b");
-  // One server was down when it came.
+  // Here most servers had the version, and one missed it because it was down.
   expect(
     seen(server(1, [now, TWO, ONE]), ...[2, 3].map((each) => server(each, [now, tried, TWO]))).before,
   ).toBe("c");
 });
 
-test("a version that was taken back can be released again, also after a rollback, until a newer upload comes", () => {
+test("offers to re-release a rolled-back version, even after a further rollback, until a newer upload arrives", () => {
   const first = { timestamp: SECOND, signatures: [], payload: new Uint8Array(), key: null, comment: null };
   const [back, bad] = [version("a", 9 * SECOND, { first }), { ...BAD, isTakenBack: true }];
   expect(seen(server(1, [back, WAY_BACK, bad])).again).toBe("c");
   expect(seen(server(1, [version("d", 9 * SECOND), WAY_BACK, bad])).again).toBeNull();
 });
 
-test("after a failed canary release a rollback goes on to the version before, also while a server is down", () => {
+test("does not treat the automatic rollback of a failed canary as unfinished while a server is down", () => {
   const first = { timestamp: SECOND, signatures: [], payload: new Uint8Array(), key: null, comment: null };
   const found = { ...releasesAt([server(1, [{ ...WAY_BACK, first }, BAD])]), silent: [server(2, [])] };
   expect(comingBackIn(found, 10 * SECOND)).toBeNull();

@@ -1,4 +1,7 @@
-/** The winner of two conditional replaces that met: the image that all servers have, and none before they agree. */
+/**
+ * Tests how a client determines the winner of two concurrent conditional replaces. The winner is the image on which the
+ * servers converge, and the outcome stays open until they agree.
+ */
 import { expect, test } from "vitest";
 import type { Address, ImageId, MachineId, VPath } from "../../../kernel/ids.ts";
 import {
@@ -49,17 +52,17 @@ test.each([
   [[server(ours), server(before), server(before)], false],
   [[server(ours), server(ours, "downloading"), server(null)], false],
   [[server(ours), server(ours), server(before)], true],
-] as const)("an image on half of the servers, case %#", (servers, is) => {
+] as const)("checks whether at least half of the servers have an image (case %#)", (servers, is) => {
   expect(isOnHalf(servers, ours)).toBe(is);
 });
 
-test("a version is replaced when half of the servers have others", () => {
+test("considers a version replaced when at least half of the servers have another image", () => {
   expect(replacedAt([server(before), server(ours), server(theirs)], before)).toHaveLength(2);
   expect(replacedAt([server(null), server(theirs), server(theirs)], before)).toHaveLength(2);
   expect(replacedAt([server(before), server(null), server(theirs)], before)).toHaveLength(0);
 });
 
-test("a version has counted when half of the servers keep it", () => {
+test("considers a version to have been live when at least half of the servers retain it", () => {
   const keeper = { ...server(theirs), versions: [{ image: ours } as ListedVersion] };
   expect(wasOnHalf([keeper, server(theirs), server(null)], ours)).toBe(false);
   expect(wasOnHalf([keeper, keeper, server(null)], ours)).toBe(true);
@@ -78,23 +81,23 @@ test.each([
   [[server(ours), server(null)], "ours"],
   [[server(ours), server(null), { ...server(null), isConfigured: false }], "ours"],
   [[server(theirs), server(theirs)], "superseded"],
-] as const)("case %#", (servers, kind) => {
+] as const)("determines the winner from the images that the servers report (case %#)", (servers, kind) => {
   const found = settled(servers, before, ours);
   expect(found.kind).toBe(kind);
   if (found.kind === "superseded") expect(found.by).toBe(theirs);
 });
 
-test("the version before wins where a server has said that something newer than ours has come", () => {
+test("lets the previous image win if a server reported a version newer than ours", () => {
   expect(settled([server(before), server(before)], null, ours)).toEqual({ kind: "superseded", by: before });
 });
 
-test("only servers that have refused for another change are waited for, all of them", () => {
+test("waits for convergence only if every rejection was caused by a concurrent change", () => {
   expect(isContested(["replace_doesnt_match_index", "superseded_by_newer"])).toBe(true);
   expect(isContested(["replace_doesnt_match_index", "signature_mismatch"])).toBe(false);
   expect(isContested([])).toBe(false);
 });
 
-test("where something newer is, ours will not come to be", () => {
+test("treats a rejection as final unless it is a failed replace precondition", () => {
   expect(isUndecided("replace_doesnt_match_index")).toBe(true);
   for (const reason of ["older_than_present", "superseded_by_newer", "disk_full"])
     expect(isUndecided(reason), reason).toBe(false);
@@ -108,7 +111,7 @@ test.each([
   [2, false, { ...RUNNING, mustSay: true }, "open"],
   [0, false, { ...RUNNING, hasEnded: true }, "ours"],
 ] as const)(
-  "two servers show ours, %i have reported it, trouble %j, %j: %s",
+  "declares a winner when two servers have our image, %i sent receipts, hook failure is %j and the poll is %j: %s",
   (count, isTroubled, look, kind) => {
     const received = new Set(["1", "2"].slice(0, count) as MachineId[]);
     const contest = { ...createContest(before), ours, received, isTroubled };
@@ -116,14 +119,14 @@ test.each([
   },
 );
 
-test("a winner has come after ours only if a look has found ours before", () => {
+test("treats the winner as a successor of our image only if an earlier poll saw our image", () => {
   const contest = { ...createContest(before), ours };
   expect(looked(contest, [server(theirs)], RUNNING)).toEqual({ kind: "superseded", by: theirs });
   looked(contest, [server(ours)], RUNNING);
   expect(looked(contest, [server(theirs)], RUNNING)).toEqual({ kind: "superseded", by: theirs, isIn: true });
 });
 
-/** Files `/a`, `/b` and so on, each with the content of its digit; `-`: there is none. */
+/** Builds an index of the files `/a`, `/b` and so on. Each digit selects one file's content, and `-` omits the file. */
 function files(marks: string) {
   const leaves = marks
     .split("")
@@ -132,22 +135,25 @@ function files(marks: string) {
 }
 
 test.each([
-  ["12-", "21-", "213", true], // a swap, and a new file on top of it
+  ["12-", "21-", "213", true], // The winner adds a file on top of our swap.
   ["12-", "21-", "123", false],
-  ["12-", "21-", "23-", false], // one of its files is another one now
+  ["12-", "21-", "23-", false], // The winner overwrote one of our files.
   ["12-", "1--", "3--", true],
   ["12-", "1--", "32-", false],
-  ["12-", "12-", "123", false], // nothing was changed
-])("of %s ours has made %s, and the winner is %s: it has the change, %j", (old, own, later, has) => {
-  expect(hasChange(files(old), files(own), files(later))).toBe(has);
-});
+  ["12-", "12-", "123", false], // Our version changed nothing.
+])(
+  "given base %s, our version %s and winner %s, detects whether the winner includes our change: %j",
+  (old, own, later, has) => {
+    expect(hasChange(files(old), files(own), files(later))).toBe(has);
+  },
+);
 
 const open = { kind: "open" } as const;
 const won = { kind: "ours" } as const;
 const lost = { kind: "superseded", by: theirs } as const;
 test.each([
   [true, open, true, 0, "made"],
-  [true, lost, false, 3, "made"], // the rules of the upload were met before
+  [true, lost, false, 3, "made"], // The upload met its success criteria before it was superseded.
   [false, open, false, 3, "failed"],
   [false, won, false, 0, "made"],
   [false, won, true, 3, "failed"],
@@ -157,8 +163,11 @@ test.each([
   [false, lost, true, 1, "redo"],
   [false, { ...lost, isIn: true }, false, 1, "made"],
   [false, { ...lost, isIn: true }, true, 1, "redo"],
-] as const)("succeeded %j, seen %j, to be said %j, %i left: %s", (succeeded, seen, mustSay, left, kind) => {
-  const outcome = outcomeOf(succeeded, seen, mustSay, left);
-  expect(outcome.kind).toBe(kind);
-  if ("by" in outcome) expect(outcome.by).toBe(theirs);
-});
+] as const)(
+  "picks the outcome for upload success %j, poll result %j, direct confirmation %j and %i retries left: %s",
+  (succeeded, seen, mustSay, left, kind) => {
+    const outcome = outcomeOf(succeeded, seen, mustSay, left);
+    expect(outcome.kind).toBe(kind);
+    if ("by" in outcome) expect(outcome.by).toBe(theirs);
+  },
+);

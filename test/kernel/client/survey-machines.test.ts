@@ -1,4 +1,7 @@
-/** A survey counts each machine once, and those that servers list and have never heard. */
+/**
+ * Tests that a survey counts each machine exactly once, includes listed servers that no peer has ever seen, and
+ * diagnoses unreachable servers.
+ */
 import { expect, test } from "vitest";
 import type { Address, MonoMs, UnixMs, VPath } from "../../../kernel/ids.ts";
 import { createSurvey, step, type Surveyed, surveyed } from "../../../kernel/client/survey.ts";
@@ -13,7 +16,10 @@ const silentAt = (addr: string, name = addr, since: string | null = null) => ({ 
 
 type Pages = Readonly<Record<string, object>>;
 
-/** A server that holds the image. `silent`: null for one that does not name its silent peers. */
+/**
+ * Returns the status pages of a server that has the image. If `silent` is null, the server does not report its silent
+ * peers.
+ */
 function server(number: number, silent: readonly object[] | null = [], more: Pages = {}): Pages {
   const peers = silent === null ? {} : { silent };
   return {
@@ -28,7 +34,10 @@ function server(number: number, silent: readonly object[] | null = [], more: Pag
   };
 }
 
-/** What is found from the first of these servers, by address; others do not answer. A list has one page after the other. */
+/**
+ * Runs a survey with the first of `servers` as the entry point. Other addresses do not respond. An array of pages is
+ * served one element per request.
+ */
 function look(servers: Readonly<Record<string, Pages>>, path: VPath | null = PATH): readonly Surveyed[] {
   const [first = ""] = Object.keys(servers);
   const state = createSurvey({ path, entryPoints: [first], deadlineMs: 1_000 }, NOW);
@@ -53,7 +62,7 @@ const heardAt = (number: number, addr: string, last_heard?: string) => ({
   [idOf(number)]: { id: idOf(number), addr, hostname: `n${number}`, name: addr, last_heard },
 });
 
-test("a server that is listed and was never heard is there, and does not answer", () => {
+test("reports a listed server that no peer has ever seen as unresponsive", () => {
   const one = server(1, [silentAt(THREE, "node3")], { "/peers/": heardAt(2, TWO) });
   const found = look({ [ONE]: one, [TWO]: server(2, [silentAt(THREE, "node3")]) });
   expect(briefly(found)).toEqual([
@@ -64,7 +73,7 @@ test("a server that is listed and was never heard is there, and does not answer"
   expect(found[2]).toMatchObject({ silence: { name: "node3" }, machine: null });
 });
 
-test("since when a server is silent is said by the one that has heard it last", () => {
+test("takes a silent server's last-seen time from the peer that saw it most recently", () => {
   const [early, late] = ["2026-12-20T10:00:00.000Z", "2026-12-20T11:00:00.000Z"];
   const pages = { "/peers/": { ...heardAt(2, TWO), ...heardAt(3, THREE, late) } };
   const two = server(2, [silentAt(THREE, "node3", early)]);
@@ -75,7 +84,7 @@ test("since when a server is silent is said by the one that has heard it last", 
   ]);
 });
 
-test("an address that turns out to be of a machine that is counted does not count", () => {
+test("does not count an extra address of a known machine as another server", () => {
   const one = server(1, [silentAt("10.1.0.1:5"), silentAt("10.1.0.2:5")], { "/peers/": heardAt(2, TWO) });
   const two = server(2);
   expect(briefly(look({ [ONE]: one, [TWO]: two, "10.1.0.1:5": one, "10.1.0.2:5": two }))).toEqual([
@@ -84,13 +93,13 @@ test("an address that turns out to be of a machine that is counted does not coun
   ]);
 });
 
-test("a machine that is down counts once, at whichever of its addresses servers know it", () => {
+test("counts a machine that is down once, even if peers know it by different addresses", () => {
   const one = server(1, [], { "/peers/": { ...heardAt(2, TWO), ...heardAt(3, THREE) } });
   const two = server(2, [], { "/peers/": heardAt(3, "10.1.0.3:5") });
   expect(briefly(look({ [ONE]: one, [TWO]: two }))).toHaveLength(3);
 });
 
-test("a name with an IPv4 and an IPv6 address is one machine, and one with two of a kind is two", () => {
+test("counts a name with one IPv4 and one IPv6 address as one machine, and a name with two IPv4 addresses as two", () => {
   const both = server(1, [silentAt(THREE, "node3"), silentAt(FOUR, "node3")]);
   expect(look({ [ONE]: both })).toHaveLength(2);
   const service = [TWO, THREE, FOUR].map((addr) => silentAt(addr, "tasks.site"));
@@ -98,17 +107,20 @@ test("a name with an IPv4 and an IPv6 address is one machine, and one with two o
 });
 
 const copyAt = (addr: string) => ({ addr, name: addr, machine_id: idOf(2) });
-/** The page of a server with this id and run; null: 0.6.12, which has none. */
+/**
+ * Returns the status page of a server with this machine ID and incarnation. Null stands for 0.6.12, which has no
+ * incarnation.
+ */
 const run = (number: number, text: string | null): Pages => ({
   "/status/": { machine_id: idOf(number), ...(text === null ? {} : { run: text }), peers: { silent: [] } },
 });
 
 test.each<readonly [string, string | null, string | null, number]>([
-  ["one run are one server", "a", "a", 1],
-  ["two runs are two servers", "a", "b", 2],
-  ["a run and none are one of ours and one of 0.6.12", "a", null, 2],
-  ["no run are one server of 0.6.12", null, null, 1],
-])("two addresses with one machine id and %s", (_, first, second, count) => {
+  ["the same incarnation as one server", "a", "a", 1],
+  ["different incarnations as two servers", "a", "b", 2],
+  ["only one incarnation as a current server and a 0.6.12 server", "a", null, 2],
+  ["no incarnation as one 0.6.12 server", null, null, 1],
+])("counts two addresses with the same machine ID and %s", (_, first, second, count) => {
   const peers = { "/peers/": { ...heardAt(2, TWO), ...heardAt(3, THREE) } };
   const found = look({
     [ONE]: server(1, [], peers),
@@ -120,7 +132,7 @@ test.each<readonly [string, string | null, string | null, number]>([
   );
 });
 
-test("a copied machine that is down is a server of its own, and a former address is none", () => {
+test("counts a cloned machine that is down as a separate server, but not a machine's former address", () => {
   const found = (copies: readonly string[]) => {
     const status = { machine_id: idOf(1), peers: { silent: [silentAt(TWO)], copies: copies.map(copyAt) } };
     const one = server(1, [], { "/status/": status, "/peers/": { ...heardAt(2, THREE) } });
@@ -130,21 +142,21 @@ test("a copied machine that is down is a server of its own, and a former address
   expect(found([])).toEqual([ONE, TWO]);
 });
 
-test("a silent address counts only if no other one of its name is of a server that is known", () => {
+test("counts a silent address only if no other address of its host name belongs to a known server", () => {
   const named = { [idOf(2)]: { id: idOf(2), addr: TWO, name: "node2" } };
   const silent = [silentAt("[fd00::2]:5", "node2"), silentAt(THREE, "node3"), silentAt(FOUR, "node3")];
   const found = look({ [ONE]: server(1, silent, { "/peers/": named }), [TWO]: server(2) });
   expect(found.map(({ address }) => address)).toEqual([ONE, TWO, THREE]);
 });
 
-test("a fault on the way to a server is known by the peers that hear it, and by its answers", () => {
+test("classifies a connectivity fault from the server's own responses and its peers' last-seen times", () => {
   const long = "2023-11-10T00:00:00.000Z";
   const at = (second: number) => `2023-11-14T22:13:0${second}.000Z`;
   const down = [silentAt("10.0.0.5:5", "node5", long), silentAt(TWO)];
   const peers = [0, 2].map((second) => ({
     ...heardAt(3, THREE, at(second)),
     ...heardAt(4, "10.0.0.4:5"),
-    ...heardAt(6, "10.0.0.6:5", at(0)), // has just died
+    ...heardAt(6, "10.0.0.6:5", at(0)), // This server has just crashed.
   }));
   const found = look({
     [ONE]: server(1, down, { "/peers/": peers }),
@@ -162,7 +174,7 @@ test("a fault on the way to a server is known by the peers that hear it, and by 
   expect(found.slice(0, 3).map(({ isHeard }) => isHeard)).toEqual([true, false, false]);
 });
 
-test("a server that hears no other one, or lacks their key, is the cause itself", () => {
+test("blames the reporting server if it receives no gossip at all or is missing the cluster key", () => {
   const now = "2023-11-14T22:13:20.000Z";
   const silenceOfOne = (peers: object, problems: readonly object[], heard = heardAt(1, ONE, now)) => {
     const status = { hostname: "n3", peers: { ...peers, silent: [silentAt(ONE), silentAt(TWO)] }, problems };
@@ -177,11 +189,11 @@ test("a server that hears no other one, or lacks their key, is the cause itself"
     "n3 reports: no key",
   );
   expect(silenceOfOne({ known: 1 }, [])).not.toHaveProperty("cause");
-  // No server hears the first one either: its port may be the closed one.
+  // No peer receives gossip from the first server either, so its port may be the blocked one.
   expect(silenceOfOne({ known: 0 }, [], {})).not.toHaveProperty("cause");
 });
 
-test("a server that is not configured for the path is told from one that lacks the image", () => {
+test("distinguishes a server that is not configured for the path from one that is missing the image", () => {
   const configs = { [idOf(3)]: { hash: "", configs: ["/other"] }, [idOf(4)]: { hash: null, configs: [] } };
   const peers = { ...heardAt(2, TWO), ...heardAt(3, THREE), ...heardAt(4, FOUR) };
   const one = server(1, [], { "/peers/": peers, "/cluster/configs/": configs });
@@ -195,7 +207,7 @@ test("a server that is not configured for the path is told from one that lacks t
   expect(look({ [ONE]: one, [TWO]: two }, null)).toHaveLength(4);
 });
 
-test("a server that is down counts if any server shows the user that it has the directory", () => {
+test("counts a server that is down if any peer reports that it has the directory", () => {
   const listing = (...configs: readonly string[]) => ({ "/cluster/configs/": { [idOf(3)]: { configs } } });
   const peers = { "/peers/": { ...heardAt(2, TWO), ...heardAt(3, THREE) } };
   const one = server(1, [], { ...peers, ...listing("/other", "/site") });
@@ -203,14 +215,14 @@ test("a server that is down counts if any server shows the user that it has the 
   expect(found.map(({ address }) => address)).toEqual([ONE, TWO, THREE]);
 });
 
-test("an older server does not say which others are silent, and that is known", () => {
+test("records that an older server does not report its silent peers", () => {
   expect(look({ [ONE]: server(1, null, { "/configs/": {}, "/cluster/configs/": {} }) })).toMatchObject([
     { namesSilent: false },
   ]);
   expect(look({ [ONE]: server(1) })).toMatchObject([{ namesSilent: true }]);
 });
 
-test("what a server says of itself is told where it may be why an image is not there", () => {
+test("reports only the server problems that could explain a missing image", () => {
   const problems = [
     ["clock", "it was set"],
     ["keep list of site", "gone"],
@@ -248,7 +260,7 @@ const saying = (number: number, silent: readonly string[], ...abouts: readonly s
   });
 };
 
-test("a sound server is not blamed for a deaf one, also where no third one answers the user", () => {
+test("does not blame a healthy server for a peer that receives no UDP, even if no third server responds", () => {
   const [deaf, sound] = look({ [ONE]: saying(1, [TWO, THREE], "network"), [TWO]: server(2) });
   expect(deaf?.problems).toMatchObject([{ about: "network" }]);
   expect(sound).toMatchObject({
@@ -258,10 +270,10 @@ test("a sound server is not blamed for a deaf one, also where no third one answe
 });
 
 test.each<readonly [string, readonly string[], Pages, string]>([
-  ["only one of the others says it", [`key of ${THREE}`], server(3), "n2 reports: so"],
-  ["only that server says it", [], saying(3, [], `key of ${ONE}`), "n3 reports: so"],
-  ["that server does not answer the user", [`key of ${THREE}`], {}, "n2 reports: so"],
-])("another cluster key is the cause, and no port, where %s", (_, abouts, three, cause) => {
+  ["only one peer reports the mismatch", [`key of ${THREE}`], server(3), "n2 reports: so"],
+  ["only the silent server reports the mismatch", [], saying(3, [], `key of ${ONE}`), "n3 reports: so"],
+  ["the silent server does not respond to the client", [`key of ${THREE}`], {}, "n2 reports: so"],
+])("blames a mismatched cluster key rather than a blocked port when %s", (_, abouts, three, cause) => {
   const one = { ...saying(1, [THREE]), "/peers/": heardAt(2, TWO) };
   const found = look({ [ONE]: one, [TWO]: saying(2, [THREE], ...abouts), [THREE]: three });
   expect(found.find(({ address }) => address === THREE)?.silence?.cause).toBe(cause);

@@ -1,4 +1,7 @@
-/** How a survey reaches servers: directly, again after a timeout, or through a relay; and whom it believes. */
+/**
+ * Tests how a survey reaches servers (directly, by retrying after a timeout, or through a relay) and which responses it
+ * trusts.
+ */
 import { expect, test } from "vitest";
 import { createSurvey, step, type SurveyConfig, surveyed } from "../../../kernel/client/survey.ts";
 import type { Event } from "../../../kernel/event.ts";
@@ -16,11 +19,11 @@ const idOf = (server: number) => String(server).padStart(32, "0") as MachineId;
 type Outcome = number | "dropped" | "refused";
 type Network = {
   readonly size?: number;
-  /** Where a connection to `ENTRY` leads; `nth` counts the requests. */
+  /** Returns the outcome of the nth request to the entry point. */
   readonly entry?: (nth: number) => Outcome;
-  /** Where the client's connection to a server's own address leads; `nth` counts the requests for that page. */
+  /** Returns the outcome of the client's nth direct request for a page of `server`. */
   readonly direct: (server: number, page: string, nth: number) => Outcome;
-  /** The same for a relay's connection. */
+  /** Returns the outcome of the relay's nth request to `server`. */
   readonly relayed?: (server: number, nth: number) => Outcome | "busy";
   readonly old?: readonly number[];
   readonly config?: Partial<SurveyConfig>;
@@ -136,7 +139,7 @@ test("reports a server as silent when the relay cannot reach it either", () => {
 });
 
 test.each(["/status/", "/list-dir/site", "/history/site/a/"])(
-  "asks again when %s is late, although others have responded",
+  "retries %s after a timeout, even though other requests have succeeded",
   (late) => {
     const { rows, servers } = survey({
       old: [1, 2, 3],
@@ -155,7 +158,7 @@ test("treats a history that never arrives as silence, not as an empty history", 
   expect(rows).toContain("2 silent");
 });
 
-test.each(["dropped", "busy"] as const)("asks the relay again after its first attempt was %s", (first) => {
+test.each(["dropped", "busy"] as const)("retries the relay after its first attempt was %s", (first) => {
   expect(
     survey({ direct: () => "refused", relayed: (server, nth) => (nth === 1 ? first : server) }).rows,
   ).toEqual(BEHIND_RELAY);
@@ -194,7 +197,7 @@ test("does not mix the pages of the servers behind a load balancer", () => {
   expect(survey({ entry, direct: (server) => server }).rows).toEqual(ALL_DIRECT);
 });
 
-test("says that the reachable server is too old to relay", () => {
+test("reports that the reachable server is too old to relay", () => {
   const { servers } = survey({ old: [1], direct: () => "refused" });
   expect(servers.map(({ silence }) => silence?.relayObstacle)).toEqual([
     undefined,
@@ -203,7 +206,7 @@ test("says that the reachable server is too old to relay", () => {
   ]);
 });
 
-test("does not end at a deadline that passed while the client was paused", () => {
+test("does not expire at a deadline that passed while the client was paused", () => {
   const at = (mono: number) => ({ mono: mono as MonoMs, wall: 0 as UnixMs });
   const state = createSurvey({ path: null, entryPoints: [ENTRY], deadlineMs: 5_000 }, at(0));
   const endsAt = (mono: number): boolean =>

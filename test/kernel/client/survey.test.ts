@@ -1,4 +1,4 @@
-/** The survey without a world: which servers it asks, by what servers say of each other. */
+/** Tests which of the peer addresses that servers report a survey is willing to contact. */
 import { expect, test } from "vitest";
 import type { Effect } from "../../../kernel/effect.ts";
 import type { Event } from "../../../kernel/event.ts";
@@ -8,7 +8,7 @@ import { utf8Encode } from "../../../kernel/text.ts";
 
 const NOW = { mono: 0 as MonoMs, wall: 0 as UnixMs };
 
-/** Addresses that are asked, when each server names these peers. */
+/** Runs a survey in which every server reports `peers`, and returns the addresses that it contacted. */
 function asked(entryPoint: string, peers: readonly string[]): readonly string[] {
   const config = { path: null, entryPoints: [entryPoint], deadlineMs: 1_000 };
   const state = createSurvey(config, NOW);
@@ -34,18 +34,18 @@ function asked(entryPoint: string, peers: readonly string[]): readonly string[] 
 
 const NEAR = ["127.0.0.1:80", "[::1]:80", "[0:0:0:0:0:0:0:1]:81", "169.254.169.254:80"];
 
-test("a server elsewhere leads no client to a port of its own machine", () => {
+test("ignores loopback and link-local peer addresses that a remote server reports", () => {
   expect(asked("10.0.0.1:5", ["10.0.0.2:5", ...NEAR, "host.example.org:5"])).toEqual([
     "10.0.0.1:5",
     "10.0.0.2:5",
   ]);
 });
 
-test("a cluster on the machine of the client is found whole", () => {
+test("discovers loopback peers when the entry point is itself on loopback", () => {
   expect(asked("127.0.0.1:5", ["127.0.0.2:5", "127.0.0.1:5"])).toEqual(["127.0.0.1:5", "127.0.0.2:5"]);
 });
 
-test("a server makes no client look names up, also when they are spelt like an address", () => {
+test("never resolves a host name that a server reports, even if it looks like an IPv6 address", () => {
   const names = ["[ad.de]:80", "[cafe]:80", "[a:b.example]:80", "[a:b.de]:80"];
   expect(asked("10.0.0.1:5", [...names, "[2001:db8::7]:5", "[::ffff:10.0.0.3]:5"])).toEqual([
     "10.0.0.1:5",

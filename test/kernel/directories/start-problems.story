@@ -1,8 +1,8 @@
-// Start-up problems end without a restart when their cause is gone.
+// Problems found at start-up are rechecked, so that they clear without a restart once their cause is gone.
 define unread: done adopt unread=true checks=[{what="/site: io (open_directory: EIO)" check={kind=readable base="/site"}}]
 define partly: begin; done recover; has a A@0; unread; repeat 4: wait 5s step=100ms until=adopt; has a A@0; unread
 
-# leftovers are retried with backoff, and each leaves the problem when it is deleted
+# retries deleting leftovers with backoff, and drops each from the problem once it is deleted
 begin; done recover; watch check_start problems=what
 done adopt problems=["/site: a is stuck" "/site: b is stuck"] checks=[{what="/site: a is stuck" check={kind=leftover name=a}} {what="/site: b is stuck" check={kind=leftover name=b}}]
 wait 2s until=check_start; done check_start
@@ -19,7 +19,7 @@ done check_start; wait 2min
   after 8s: disk check_start
   problem over: start: /site
 
-# a directory that serves images is scanned again once it is readable and no upload is running
+# rescans a partly read directory once it is readable and no upload is running
 partly; watch adopt check_start problems
 wait 2s until=check_start; fail check_start; upload b B@0; done put_promise; wait 5s until=check_start; done check_start; wait 20s
 ----
@@ -33,7 +33,7 @@ has a A@0; has b B@0; has c C@0; done adopt; page /status/ images problems
   after 1s: problem over: start: /site
   /status/ images=3 problems=[]
 
-# the checks of a directory that is no longer served end
+# stops rechecking a directory that is removed from the configuration
 partly; watch check_start problems; config; wait 2min
 ----
   problem: start: /site

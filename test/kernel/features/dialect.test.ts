@@ -1,4 +1,7 @@
-/** Servers of 0.6.12 end at an image with a file whose path is not UTF-8: it is kept from them. */
+/**
+ * Tests peer version detection. A 0.6.12 server crashes on an image with a non-UTF-8 path, so such an image must never
+ * reach one.
+ */
 import { expect, test } from "vitest";
 import type { Effect } from "../../../kernel/effect.ts";
 import { FEATURES } from "../../../kernel/features/feature.ts";
@@ -29,7 +32,10 @@ const NOT_TEXT = { ok: false, code: "index_not_text", detail: "/J\\xfcrgen.txt" 
 const OURS = JSON.stringify({ version: "1.0.0", machine_id: machineOf(9), run: "7" });
 const OLD = JSON.stringify(oldStatus());
 
-/** Answers the questions for status pages; what is not in `pages` does not answer. */
+/**
+ * Responds to status page requests from `pages` and returns the addresses that were queried. Other addresses do not
+ * respond.
+ */
 function answer(rig: Rig, effects: readonly Effect[], pages: Readonly<Record<string, string>>): string[] {
   return effects.flatMap((effect) => {
     if (effect.kind !== "http_get" || effect.path !== "/status/") return [];
@@ -39,7 +45,9 @@ function answer(rig: Rig, effects: readonly Effect[], pages: Readonly<Record<str
   });
 }
 
-/** A client uploads an image to a server with two listed peers; the disk has found such a name in it. */
+/**
+ * Uploads an image to a server with two listed peers, and fails its first staging attempt because of a non-UTF-8 path.
+ */
 function refusedOnce(pages: Readonly<Record<string, string>>) {
   const rig = createRig();
   rig.start();
@@ -58,7 +66,7 @@ function problems({ node }: Rig): readonly { about: string; what: string }[] {
   return page.problems.filter(({ about }) => about.startsWith("download"));
 }
 
-test("the image is taken as soon as all listed servers have shown that they are ours", () => {
+test("accepts an image with a non-UTF-8 path once all listed servers are known not to run 0.6.12", () => {
   const { rig, asked } = refusedOnce({ [addressOf(1)]: OURS, [addressOf(2)]: OURS });
   expect(asked).toEqual([addressOf(1), addressOf(2)]);
   expect(problems(rig)).toEqual([]);
@@ -71,35 +79,38 @@ test("the image is taken as soon as all listed servers have shown that they are 
 
 test.each([
   ["runs 0.6.12", { [addressOf(1)]: OURS, [addressOf(2)]: OLD }],
-  ["does not answer", { [addressOf(1)]: OURS }],
-])("it is refused, with the file and the server, while a listed server %s", (_, pages) => {
-  const { rig } = refusedOnce(pages);
-  let effects: readonly Effect[] = [];
-  for (let second = 0; second < 20 && rig.node.downloads.running.size > 0; second++) {
-    answer(rig, rig.wait(1_000), pages);
-    if (rig.pending.some(({ request }) => request.kind === "load_index")) {
-      rig.done("load_index", { kind: "index", index: indexOf(A, 1) });
-      effects = rig.disk("prepare_stage", NOT_TEXT);
-      answer(rig, effects, pages);
+  ["does not respond", { [addressOf(1)]: OURS }],
+])(
+  "rejects an image with a non-UTF-8 path, naming the file and the server, while a listed server %s",
+  (_, pages) => {
+    const { rig } = refusedOnce(pages);
+    let effects: readonly Effect[] = [];
+    for (let second = 0; second < 20 && rig.node.downloads.running.size > 0; second++) {
+      answer(rig, rig.wait(1_000), pages);
+      if (rig.pending.some(({ request }) => request.kind === "load_index")) {
+        rig.done("load_index", { kind: "index", index: indexOf(A, 1) });
+        effects = rig.disk("prepare_stage", NOT_TEXT);
+        answer(rig, effects, pages);
+      }
     }
-  }
-  expect(sentFrames(effects)).toMatchObject([
-    { notification: { type: "AbortedImage", image: A, reason: "index_not_text" } },
-  ]);
-  const [one] = problems(rig);
-  expect(one?.about).toBe("download /site/x");
-  expect(one?.what).toContain("/J\\xfcrgen.txt is not valid UTF-8");
-  expect(one?.what).toContain(addressOf(2));
-  expect(one?.what).not.toContain(addressOf(1));
-});
+    expect(sentFrames(effects)).toMatchObject([
+      { notification: { type: "AbortedImage", image: A, reason: "index_not_text" } },
+    ]);
+    const [one] = problems(rig);
+    expect(one?.about).toBe("download /site/x");
+    expect(one?.what).toContain("/J\\xfcrgen.txt is not valid UTF-8");
+    expect(one?.what).toContain(addressOf(2));
+    expect(one?.what).not.toContain(addressOf(1));
+  },
+);
 
 test.each([
   [
-    "a connection with its machine ends",
+    "a connection to it closes",
     (rig: Rig) => rig.feed({ kind: "conn_closed", conn: 4 as ConnId, why: "closed" }),
   ],
-  ["its packets name no feature any more", (rig: Rig) => rig.gossip(2, NOTHING)],
-])("a listed server may go back to 0.6.12: it is asked anew when %s", (_, goBack) => {
+  ["its packets stop advertising features", (rig: Rig) => rig.gossip(2, NOTHING)],
+])("rechecks a peer's version, in case it was downgraded to 0.6.12, when %s", (_, goBack) => {
   const rig = createRig();
   rig.start();
   const packet = { machine: machineOf(2), yourConfig: rig.node.directories.digest, message: NOTHING };
@@ -114,7 +125,9 @@ test.each([
   expect(allTakeBytes(rig.node)).toBe(false);
 });
 
-/** A peer asks for the index of a stored image with such a name; what it is told in the end. */
+/**
+ * Requests the index of a stored image with a non-UTF-8 path on behalf of a peer, and returns the server's response.
+ */
 function askIndex(rig: Rig, conn: number, id: number, pages: Readonly<Record<string, string>>) {
   rig.request(conn, id, { type: "GetIndex", image: A, hint: null });
   expect(rig.pending.at(-1)?.request).toMatchObject({ kind: "read_index", textOnly: true });
@@ -125,7 +138,7 @@ function askIndex(rig: Rig, conn: number, id: number, pages: Readonly<Record<str
   return sentFrames(rig.done("read_index", { kind: "bytes", bytes: new Uint8Array(3) }))[0];
 }
 
-test("a stored index goes to a peer that has shown since it connected that it is ours, and to no other", () => {
+test("serves an index with a non-UTF-8 path only to a peer whose version was checked after it connected", () => {
   const rig = createRig();
   rig.start([found(pathOf("x"), stateOf(A, WALL))]);
   rig.wait(1_000);
@@ -133,12 +146,12 @@ test("a stored index goes to a peer that has shown since it connected that it is
   const got = { response: { type: "GetIndex" } };
   const refused = { response: { type: "Error", text: "index not found" } };
   rig.open(2, `${host}:50001`);
-  expect(askIndex(rig, 2, 1, { [addressOf(1)]: OURS })).toMatchObject(refused); // it is asked what it is
+  expect(askIndex(rig, 2, 1, { [addressOf(1)]: OURS })).toMatchObject(refused); // This triggers the version check.
   expect(askIndex(rig, 2, 2, {})).toMatchObject(got);
   rig.wait(2_000);
-  rig.open(4, `${host}:50002`); // 0.6.12 may have been put in its place
+  rig.open(4, `${host}:50002`); // The peer may have been downgraded to 0.6.12 since.
   expect(askIndex(rig, 4, 1, { [addressOf(1)]: OLD })).toMatchObject(refused);
   expect(askIndex(rig, 4, 2, {})).toMatchObject(refused);
-  rig.open(6); // no peer list names it
+  rig.open(6); // This host is not in the peer list.
   expect(askIndex(rig, 6, 1, {})).toMatchObject(refused);
 });

@@ -1,4 +1,4 @@
-/** Features beyond 0.6.12, and the peers that get them. */
+/** Tests how servers advertise and negotiate protocol features that 0.6.12 does not have. */
 import { describe, expect, test } from "vitest";
 import { DEFAULT_LIMITS } from "../../../kernel/config.ts";
 import type { Effect } from "../../../kernel/effect.ts";
@@ -11,30 +11,30 @@ import { type Cbor, decodeCbor, encodeCbor } from "../../../kernel/wire/cbor.ts"
 import { encodePacket } from "../../../kernel/wire/packet.ts";
 import { addressOf, createRig, imageOf, machineOf, NOTHING, pathOf, type Rig, sentPackets } from "../rig.ts";
 
-describe("the header `ciruela-features`", () => {
-  test("a printed offer is read again", () => {
+describe("the `ciruela-features` header", () => {
+  test("round-trips a feature list", () => {
     expect(parseOffer(printOffer(FEATURES))).toEqual(FEATURES);
     expect(printOffer([])).toBe("");
   });
 
   test.each([
-    ["no header", undefined, []],
-    ["an empty one", "", []],
-    ["names that are not known here", "other, many-blocks,next-year", ["many-blocks"]],
-    ["a name twice, spaces, tabs and empty places", " many-blocks,\tmany-blocks ,,", ["many-blocks"]],
-    ["a name in capitals", "Many-Blocks", []],
-    ["the beginning of a name", "many", []],
-    ["another byte beside a good name", "many-blocks, \u00fc", []],
+    ["a missing header", undefined, []],
+    ["an empty header", "", []],
+    ["unknown feature names", "other, many-blocks,next-year", ["many-blocks"]],
+    ["duplicates, whitespace and empty items", " many-blocks,\tmany-blocks ,,", ["many-blocks"]],
+    ["a capitalised name", "Many-Blocks", []],
+    ["a prefix of a name", "many", []],
+    ["a non-ASCII byte next to a valid name", "many-blocks, \u00fc", []],
     ["a zero byte", "many-blocks,\0", []],
     ["1,024 characters", `${"x".repeat(1_012)},many-blocks`, ["many-blocks"]],
-    ["one character more", `${"x".repeat(1_013)},many-blocks`, []],
-    ["a name behind 63 others", `${"x,".repeat(63)}many-blocks`, ["many-blocks"]],
-    ["a name behind 64 others", `${"x,".repeat(64)}many-blocks`, []],
-  ])("%s", (_, text, features) => {
+    ["1,025 characters", `${"x".repeat(1_013)},many-blocks`, []],
+    ["a name after 63 others", `${"x,".repeat(63)}many-blocks`, ["many-blocks"]],
+    ["a name after 64 others", `${"x,".repeat(64)}many-blocks`, []],
+  ])("parses %s", (_, text, features) => {
     expect(parseOffer(text)).toEqual(features);
   });
 
-  test("only a side that sent one is answered, and only by a side that has features", () => {
+  test("is sent in reply only if the peer sent the header and this side has features", () => {
     expect([answerTo(undefined, "a"), answerTo("", "a"), answerTo("a", ""), answerTo("b", "a")]).toEqual([
       null,
       "a",
@@ -44,21 +44,21 @@ describe("the header `ciruela-features`", () => {
   });
 });
 
-describe("a connection speaks a feature", () => {
+describe("a feature on a connection", () => {
   const feature = "many-blocks";
   const address = "10.0.0.1:24783" as Address;
 
   test.each([
-    ["when both sides offer it", FEATURES, "many-blocks", true],
-    ["not when the other side sent no header", FEATURES, undefined, false],
-    ["not when the other side offers others", FEATURES, "other", false],
-    ["not when it is disabled here", featuresWithout([feature]), "many-blocks", false],
+    ["is enabled when both sides offer it", FEATURES, "many-blocks", true],
+    ["is disabled when the peer sent no header", FEATURES, undefined, false],
+    ["is disabled when the peer offers only other features", FEATURES, "other", false],
+    ["is disabled when it is turned off locally", featuresWithout([feature]), "many-blocks", false],
   ] as readonly [string, Features, string | undefined, boolean][])("%s", (_, own, offer, expected) => {
     const out: Effect[] = [];
     const links = createLinks<string>(DEFAULT_LIMITS, own);
     const dialled = connectionTo(links, address, 0 as MonoMs, out);
-    if (dialled === null) throw new Error("a new address may be dialled");
-    expect(speaks(links, dialled, feature)).toBe(false); // nothing is known of it yet
+    if (dialled === null) throw new Error("dialling a new address must succeed");
+    expect(speaks(links, dialled, feature)).toBe(false); // The connection is not open yet.
     opened(links, { kind: "conn_open", conn: dialled, address, side: "dialled", offer }, 1 as MonoMs, out);
     const accepted = 2 as ConnId;
     opened(links, { kind: "conn_open", conn: accepted, address, side: "accepted", offer }, 1 as MonoMs, out);
@@ -66,7 +66,7 @@ describe("a connection speaks a feature", () => {
   });
 });
 
-describe("gossip says what a server speaks", () => {
+describe("feature advertisement in gossip", () => {
   const sayTo = (rig: Rig, from: number, features?: Features) => {
     const more = features === undefined ? {} : { features };
     const packet = {
@@ -80,7 +80,7 @@ describe("gossip says what a server speaks", () => {
   const others = (rig: Rig) =>
     (statusPage(rig.node, "/status/") as { peers: { other_features: unknown } }).peers;
 
-  test("in the packets of its rounds, and in no others", () => {
+  test("includes features only in the periodic BaseDirs packets", () => {
     const rig = createRig();
     rig.start();
     for (const from of [1, 2]) sayTo(rig, from);
@@ -93,13 +93,13 @@ describe("gossip says what a server speaks", () => {
     for (const [type, features] of told) expect(features).toEqual(type === "BaseDirs" ? FEATURES : undefined);
   });
 
-  test("what a peer speaks is what it has said last, also after 0.6.12 has taken its place", () => {
+  test("tracks a peer's most recently advertised features, even after a downgrade to 0.6.12", () => {
     const rig = createRig();
     rig.start();
     const spoken = () => [...rig.node.gossip.view.peers.values()].map(({ features }) => features);
     rig.gossip(1, { type: "CompleteAck", path: pathOf("x") });
     expect(spoken()).toEqual([null]);
-    expect(others(rig)).toMatchObject({ other_features: [] }); // it has not said it yet
+    expect(others(rig)).toMatchObject({ other_features: [] }); // The peer has not advertised its features yet.
     sayTo(rig, 1, FEATURES);
     expect([spoken(), others(rig)]).toMatchObject([[FEATURES], { other_features: [] }]);
     rig.gossip(1, { type: "CompleteAck", path: pathOf("x") });
@@ -112,11 +112,11 @@ describe("gossip says what a server speaks", () => {
 
   test.each([
     ["a number", 7, []],
-    ["a list", ["many-blocks"], []],
-    ["a good name and one that is too long", `many-blocks,${"x".repeat(2_000)}`, []],
-    ["names that are not known here", "next-year,many-blocks", ["many-blocks"]],
+    ["an array", ["many-blocks"], []],
+    ["a valid name and an overlong name", `many-blocks,${"x".repeat(2_000)}`, []],
+    ["unknown feature names", "next-year,many-blocks", ["many-blocks"]],
   ] as readonly [string, Cbor, Features][])(
-    "%s in it keeps no server from being heard",
+    "accepts a packet whose features field contains %s",
     (_, value, expected) => {
       const rig = createRig();
       rig.start();
@@ -126,7 +126,7 @@ describe("gossip says what a server speaks", () => {
         message: NOTHING,
       });
       const decoded = decodeCbor(plain, "ignore");
-      if (!decoded.ok) throw new Error("our own packet is one");
+      if (!decoded.ok) throw new Error("a packet that we encoded must decode");
       const bytes = encodeCbor(new Map([...(decoded.value as Map<string, Cbor>), ["features", value]]));
       rig.feed({ kind: "datagram", from: addressOf(1), bytes });
       expect([...rig.node.gossip.view.peers.values()].map(({ features }) => features)).toEqual([expected]);

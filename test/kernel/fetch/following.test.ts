@@ -1,4 +1,7 @@
-/** Servers that fetch one image tell each other which blocks they have: which peers each follows, what it asks for, what it tells. */
+/**
+ * Tests how servers that download the same image exchange block availability: which neighbours each server subscribes
+ * to with `Follow`, which blocks it requests, and which it announces with `Have`.
+ */
 import { describe, expect, test } from "vitest";
 import { tellStored } from "../../../kernel/downloads/following.ts";
 import type { Effect } from "../../../kernel/effect.ts";
@@ -16,7 +19,7 @@ const OFFER = "many-blocks, follow";
 const BLOCKS = 104;
 const all = (count: number) => Array.from({ length: count }, (_, at) => at);
 
-describe("neighbours", () => {
+describe("neighbour selection", () => {
   const stream = keyed("machines");
   const members = Array.from({ length: 200 }, () => ({
     machine: Array.from({ length: 4 }, () => next(stream).toString(16).padStart(8, "0")).join(
@@ -30,7 +33,7 @@ describe("neighbours", () => {
     }),
   );
 
-  test("each server follows a few, and is followed by the same", () => {
+  test("gives each server a few neighbours, and the relation is symmetric", () => {
     for (const [machine, chosen] of byMachine) {
       expect(chosen.size).toBeLessThanOrEqual(NEIGHBOURS);
       expect(chosen.size).toBeGreaterThanOrEqual(NEIGHBOURS / 2);
@@ -38,7 +41,7 @@ describe("neighbours", () => {
     }
   });
 
-  test("each server is three steps from all others", () => {
+  test("connects all 200 servers within three hops", () => {
     const [first = ""] = byMachine.keys();
     let reached = new Set<string>([first]);
     for (let step = 0; step < 3; step++)
@@ -58,7 +61,7 @@ test.each([
   { type: "Have", number: 5, have: { kind: "whole" } },
   { type: "Have", number: 5, have: { kind: "blocks", blocks: [0, 70_000, 3] } },
   { type: "Have", number: 5, have: { kind: "bits", from: 16, bits: Uint8Array.of(1, 0, 128) } },
-] satisfies readonly Notification[])("$type is read as it was written", (notification) => {
+] satisfies readonly Notification[])("round-trips a $type notification", (notification) => {
   expect(decodeFrame(encodeFrame({ kind: "notification", notification }))).toEqual({
     ok: true,
     message: { kind: "notification", notification },
@@ -71,12 +74,18 @@ test.each([
   { type: "Have", number: 5, have: { kind: "blocks", blocks: [] } },
   { type: "Have", number: 5, have: { kind: "bits", from: 3, bits: Uint8Array.of(1) } },
   { type: "Have", number: 5, have: { kind: "bits", from: 8 * 2 ** 40, bits: Uint8Array.of(1) } },
-] satisfies readonly Notification[])("$type with numbers that cannot be is refused", (notification) => {
-  const decoded = decodeFrame(encodeFrame({ kind: "notification", notification }));
-  expect(decoded).toMatchObject({ ok: false, code: "bad_field" });
-});
+] satisfies readonly Notification[])(
+  "rejects a $type notification with out-of-range numbers",
+  (notification) => {
+    const decoded = decodeFrame(encodeFrame({ kind: "notification", notification }));
+    expect(decoded).toMatchObject({ ok: false, code: "bad_field" });
+  },
+);
 
-/** Peers 1 and 2 speak `follow`; a client gives the second of three parts of an image with nothing of it here. */
+/**
+ * Starts a download on a server that has no blocks yet. The client assigns it `part` of the image, and both peers
+ * support `follow`.
+ */
 function fetching(part = { part: 1, parts: 3 }) {
   const rig = startedWithPeers();
   open(rig, CLIENT, "10.9.9.9:40000", OFFER);
@@ -89,7 +98,7 @@ function fetching(part = { part: 1, parts: 3 }) {
 
 function openDialled(rig: Rig, effects: readonly Effect[], at: number) {
   const dial = effects.filter((each) => each.kind === "dial")[at];
-  if (dial?.kind !== "dial") throw new Error("no peer is dialled");
+  if (dial?.kind !== "dial") throw new Error("the server must dial a peer");
   const opened = rig.feed({
     kind: "conn_open",
     conn: dial.conn,
@@ -98,7 +107,7 @@ function openDialled(rig: Rig, effects: readonly Effect[], at: number) {
     offer: OFFER,
   });
   const follow = notificationsOf(opened, dial.conn).find(({ type }) => type === "Follow");
-  if (follow?.type !== "Follow") throw new Error("no peer is followed");
+  if (follow?.type !== "Follow") throw new Error("the server must send Follow to the peer");
   return { conn: dial.conn, number: follow.number, follow };
 }
 
@@ -117,17 +126,17 @@ function blocksAsked(effects: readonly Effect[], conn: number): readonly number[
 const say = (rig: Rig, conn: number, number: number, have: Have) =>
   rig.frame(conn, { kind: "notification", notification: { type: "Have", number, have } });
 
-test("a server asks the client for its own part, and neighbours for what they say that they have", () => {
+test("requests its own share from the client, and announced blocks from neighbours", () => {
   const { rig, effects } = fetching();
-  expect(blocksAsked(effects, CLIENT)).toHaveLength(16); // of a third of the image
+  expect(blocksAsked(effects, CLIENT)).toHaveLength(16); // These come from its third of the image.
   const { conn, number, follow } = openDialled(rig, effects, 0);
   expect(follow).toEqual({ type: "Follow", number, ...VERSION });
-  expect(blocksAsked(rig.wait(20), conn)).toEqual([]); // it has said nothing yet
+  expect(blocksAsked(rig.wait(20), conn)).toEqual([]); // The neighbour has announced nothing yet.
   const asked = blocksAsked(say(rig, conn, number, { kind: "blocks", blocks: [90, 91] }), conn);
   expect(asked.toSorted((a, b) => a - b)).toEqual([90, 91]);
 });
 
-test("a block that a neighbour refuses is asked of another one that has it", () => {
+test("requests a block from another neighbour when the first one returns an error", () => {
   const { rig, effects } = fetching();
   const first = openDialled(rig, effects, 0);
   const second = openDialled(rig, effects, 1);
@@ -137,10 +146,10 @@ test("a block that a neighbour refuses is asked of another one that has it", () 
   expect(blocksAsked(next, second.conn)).toEqual([90]);
 });
 
-test("a server tells its followers which blocks it gets: all so far, then each new one, then that it has all", () => {
+test("sends a new follower a bitmap of its stored blocks, then announces each new block", () => {
   const { rig, effects } = fetching();
   const [question] = sentFrames(effects, CLIENT).filter(({ kind }) => kind === "request");
-  if (question?.kind !== "request") throw new Error("the client is asked");
+  if (question?.kind !== "request") throw new Error("the server must request blocks from the client");
   const follower = 4;
   rig.feed({
     kind: "conn_open",
@@ -170,7 +179,7 @@ test("a server tells its followers which blocks it gets: all so far, then each n
   expect(again).toEqual([{ type: "Have", number: 9, have: { kind: "bits", from: 0, bits } }]);
 });
 
-test("a stranger is told nothing, whatever it offers", () => {
+test("ignores a Follow from an unlisted host, whichever features it offers", () => {
   const { rig } = fetching();
   rig.feed({
     kind: "conn_open",
@@ -184,7 +193,7 @@ test("a stranger is told nothing, whatever it offers", () => {
   expect(rig.node.downloads.following.others.size).toBe(0);
 });
 
-test("where no peer has the rest, the client is asked for the parts of others", () => {
+test("requests other servers' shares from the client when no peer has them", () => {
   const { rig, effects } = fetching({ part: 0, parts: 2 });
   const asked = new Set<number>();
   const answerAll = (from: readonly Effect[]): void => {
@@ -201,7 +210,7 @@ test("where no peer has the rest, the client is asked for the parts of others", 
   expect(asked.size).toBe(BLOCKS);
 });
 
-test("where answers take long, one request is for more blocks", () => {
+test("requests more blocks at a time when latency is high", () => {
   const lengthsWith = (answerMs: number): readonly number[] => {
     const { rig, effects } = fetching({ part: 0, parts: 1 });
     const asked: number[] = [];
@@ -226,7 +235,7 @@ test("where answers take long, one request is for more blocks", () => {
   expect(Math.max(...slow)).toBe(8);
 });
 
-test("while a server is busy, it announces a block that only it has to a few followers, and to all when it is free", () => {
+test("announces a rare block to only some followers while busy, and to all of them once idle", () => {
   const { rig, effects } = fetching({ part: 0, parts: 1 });
   const questions = sentFrames(effects, CLIENT).flatMap((each) => (each.kind === "request" ? [each] : []));
   const followers = [4, 6];
@@ -257,16 +266,16 @@ test("while a server is busy, it announces a block that only it has to a few fol
   expect(blocksTold(rig.wait(5)).map((told) => told.toSorted((a, b) => a - b))).toEqual([both, both]);
 });
 
-test("blocks are served from memory after the disk has taken the bytes that it writes away", () => {
+test("serves blocks from memory after the write buffer has been transferred to the disk thread", () => {
   const { rig, effects } = fetching();
   const question = sentFrames(effects, CLIENT).find((each) => each.kind === "request");
   if (question?.kind !== "request" || question.request.type !== "GetBlocks")
-    throw new Error("no blocks are requested");
+    throw new Error("the server must request blocks");
   const answer = fullBlocks(question.request);
   if (answer.type === "GetBlocks") answer.data.fill(7);
   rig.respond(CLIENT, question.id, answer);
   const written = rig.pending.find(({ request }) => request.kind === "write_blocks")?.request;
-  if (written?.kind !== "write_blocks") throw new Error("nothing is written");
+  if (written?.kind !== "write_blocks") throw new Error("the server must write the blocks");
   structuredClone(written.bytes, { transfer: [written.bytes.buffer as ArrayBuffer] });
   rig.done("write_blocks");
   const [follower, { blocks }] = [4, question.request];
@@ -284,7 +293,7 @@ test("blocks are served from memory after the disk has taken the bytes that it w
   expect(data?.every((byte) => byte === 7)).toBe(true);
 });
 
-test("blocks that were found in large files at once are told as bits, half a million in a message", () => {
+test("announces a large set of blocks as bitmaps of at most 524,288 blocks each", () => {
   const { rig } = fetching();
   const follower = 4;
   const address = "10.0.0.1:50000" as Address;
@@ -292,7 +301,7 @@ test("blocks that were found in large files at once are told as bits, half a mil
   const follow: Notification = { type: "Follow", number: 9, ...VERSION };
   rig.frame(follower, { kind: "notification", notification: follow });
   const [download] = rig.node.downloads.running.values();
-  if (download === undefined) throw new Error("the image is on its way");
+  if (download === undefined) throw new Error("the download must be running");
   tellStored(rig.node, { ...download, stored: new Uint8Array(100_000).fill(0xff) });
   const told = notificationsOf(rig.node.out, follower).flatMap((each) =>
     each.type === "Have" && each.have.kind === "bits" ? [[each.have.from, each.have.bits.length]] : [],
@@ -303,7 +312,7 @@ test("blocks that were found in large files at once are told as bits, half a mil
   ]);
 });
 
-test("a server that names a path without an image ends no other one", () => {
+test("ignores a Follow for a path that cannot hold an image without crashing", () => {
   const { rig } = fetching();
   const conn = 8 as ConnId;
   rig.feed({ kind: "conn_open", conn, address: "10.0.0.1:50000" as Address, side: "accepted", offer: OFFER });

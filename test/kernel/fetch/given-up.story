@@ -1,15 +1,15 @@
-// A download that no holder can serve ends, and nothing of it stays.
+// A download that no source can complete is eventually aborted, and its stage is deleted.
 define uploaded: start peers=$*; upload a A@0; done put_promise; watch abort=stage
 define lacks: done load_index blocks=$*; done prepare_stage missing=all
 define unindexed: fail load_index index_missing
 
-# an image that no server has is given up, and its stage goes from the disk
+# aborts a download that has no source, and deletes its stage
 uploaded 0; lacks 1; close c1; wait 3min until=abort; page /downloading/
 ----
   after 2min: disk abort /site/a stage=stage-A
   /downloading/ {}
 
-# a client that answers with an error is asked again later each time
+# retries with increasing backoff when the client responds with errors
 uploaded 0; watch GetIndex; unindexed; always GetIndex: fail GetIndex broken
 wait 20s step=250ms
 ----
@@ -20,20 +20,20 @@ wait 20s step=250ms
   after 10s: to c1: GetIndex A
   after 15s: to c1: GetIndex A
 
-# a client that no longer has a block of its image is asked for long, and not for ever
+# aborts the download after two minutes of retries when the client can no longer read a block
 uploaded 0; lacks 2; done GetBlock write_block; always GetBlock: fail GetBlock CantReadBlock
 wait 3min until=abort; count GetBlock
 ----
   after 2min: disk abort /site/a stage=stage-A
   GetBlock: 17 so far
 
-# a client that keeps failing to send its index is given up too
+# aborts the download when the client keeps failing to send the index
 uploaded 0; unindexed; always GetIndex: fail GetIndex unreadable
 wait 3min until=abort
 ----
   after 90s: disk abort /site/a stage=stage-A
 
-# a block of another length than the index says is never written
+# never writes a block whose length differs from the length in the index
 define sends: uploaded 0; lacks 1; watch write_block abort; always GetBlock: done GetBlock data=$*
 sends 10; wait 3min until=abort; count log:block_refused
 ----
@@ -44,7 +44,7 @@ sends 32769; wait 3min until=abort; count log:block_refused
   after 2min: disk abort /site/a
   log:block_refused: 6 so far
 
-# a peer that says that it has an image and gives nothing of it does not block its path for ever
+# eventually aborts the download when a peer announces the image but never sends any data
 define boasts: close c1; send c2 PublishImage image=A; always dial: done dial
 uploaded 2; unindexed; boasts; every 1s: gossip n1 Complete image=A
 wait 4min until=abort
@@ -55,7 +55,7 @@ wait 4min until=abort
 ----
   after 220s: disk abort /site/a stage=stage-A
 
-# each peer that has the index is asked for it before an image is given up
+# requests the index from every peer that has it before aborting the download
 define has-index: gossip $* inProgress={/site/a={image=A mask=32768 source=false stalled=false}}
 uploaded 2; unindexed; close c1; watch dial abort; always dial: done dial
 every 1s: has-index n1
@@ -64,7 +64,7 @@ watch GetIndex abort; wait 10s
 ----
   after 5s: to n2: GetIndex A
 
-# a server that has given blocks is waited for long when it is slow, and not for ever
+# uses a longer but finite timeout for a slow peer that has already sent blocks
 uploaded 1 abandonMs=1min; lacks 2; close c1; always dial: done dial
 every 1s: gossip n1 Complete image=A
 wait 1s; done GetBlock write_block; wait 14min until=abort

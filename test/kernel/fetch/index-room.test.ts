@@ -1,4 +1,7 @@
-/** Indexes of running downloads take so much memory together, and no download ends for that. */
+/**
+ * Tests the memory budget that the indexes of running downloads share. Downloads take turns when the budget is
+ * exhausted, and none fails because of it.
+ */
 import { expect, test } from "vitest";
 import { DEFAULT_LIMITS } from "../../../kernel/config.ts";
 import type { ConnId } from "../../../kernel/ids.ts";
@@ -8,7 +11,7 @@ import { createRig, imageOf, indexOf, pathOf, type Rig, sentFrames, stageLacking
 
 const { abandonMs, requestMs, sourceLostMs } = DEFAULT_LIMITS;
 const BLOCKS = 800;
-/** So many have room, one of them because the largest is not counted, and half another one. */
+/** Number of indexes that fit in the budget. The largest index is exempt, and half an index of budget is left over. */
 const MOST = 3;
 const limits = { downloadIndexBytesMax: BLOCKS * 45 * (MOST - 0.5) };
 const large = indexOf(imageOf(0), BLOCKS);
@@ -18,7 +21,7 @@ const all = { ...none, stored: new Uint8Array(BLOCKS / 8) } as typeof none;
 const phaseOf = (rig: Rig, nth: number) => rig.node.downloads.running.get(pathOf(`v${nth}`))?.phase.kind;
 const isAsked = (rig: Rig, kind: string) => rig.pending.some(({ request }) => request.kind === kind);
 
-/** A client that uploads so many images and gives no block. */
+/** Returns a server to which a client has uploaded `count` images without supplying any blocks. */
 function begin(count: number, appendOnly = false): Rig {
   const rig = createRig({ peers: 0, limits, settings: { appendOnly } });
   rig.start();
@@ -39,7 +42,7 @@ function append(rig: Rig, conn: number, nth: number, name: string): void {
   rig.verify();
 }
 
-/** The disk gives every index and stage that it is asked for. */
+/** Advances time by `ms`, completing every index load and stage preparation, and checks that the budget holds. */
 function wait(rig: Rig, ms: number): void {
   for (let passed = 0; passed < ms; passed += 1_000) {
     rig.wait(1_000);
@@ -54,26 +57,26 @@ function wait(rig: Rig, ms: number): void {
   }
 }
 
-test("a download for whose index there is no room waits without it until another one ends", () => {
+test("makes a download wait when its index exceeds the budget, until another download ends", () => {
   const rig = begin(MOST + 1);
   expect(phaseOf(rig, MOST + 1)).toBe("waiting");
   rig.wait(1_000);
   expect(isAsked(rig, "load_index")).toBe(false);
-  rig.upload(2, 99, "v1", imageOf(99)); // takes the place of the first
+  rig.upload(2, 99, "v1", imageOf(99)); // This supersedes the first download.
   rig.done("put_promise");
   rig.done("load_index", { kind: "index", index: indexOf(imageOf(99), 1) });
   rig.wait(1_000);
   expect(phaseOf(rig, MOST + 1)).toBe("loading");
 });
 
-test("a download that gets nothing gives way to one that waits, serves its blocks, and has its turn again", () => {
+test("suspends a stalled download in favour of a waiting one, keeps serving its blocks and resumes it later", () => {
   const rig = begin(MOST);
   const last = rig.node.downloads.running.get(pathOf(`v${MOST}`));
   const questions = sentFrames(rig.all, 2).flatMap((each) =>
     each.kind === "request" && each.request.type === "GetBlock" ? [{ id: each.id, ...each.request }] : [],
   );
   const question = questions.find(({ hint }) => hint?.path === last?.path);
-  if (question === undefined || last === undefined) throw new Error("a block is asked for");
+  if (question === undefined || last === undefined) throw new Error("the server must request a block");
   rig.respond(2, question.id, { type: "GetBlock", data: new Uint8Array(32_768) });
   rig.done("write_block");
   rig.upload(2, 100, "new", imageOf(100));
@@ -91,10 +94,10 @@ test("a download that gets nothing gives way to one that waits, serves its block
   expect(last.slots === null ? null : countOf(last.slots, "stored")).toBe(1);
 });
 
-test("others know which slices a download has, whether it has its turn or not", () => {
+test("advertises the same progress for a download whether it is active or suspended", () => {
   const rig = begin(MOST);
   const first = rig.node.downloads.running.get(pathOf("v1"));
-  if (first === undefined) throw new Error("it runs");
+  if (first === undefined) throw new Error("the download must be running");
   const before = progressMask(first);
   while (progressMask(first) === before)
     for (const each of sentFrames(rig.all.splice(0), 2)) {
@@ -115,7 +118,7 @@ test("others know which slices a download has, whether it has its turn or not", 
   expect([...phases]).toEqual(["blocks", "waiting"]);
 });
 
-test("a download whose blocks a slow disk still writes does not give way", () => {
+test("does not suspend a download while a slow disk is still writing its blocks", () => {
   const rig = begin(MOST);
   for (const each of sentFrames(rig.all, 2))
     if (each.kind === "request") rig.respond(2, each.id, { type: "GetBlock", data: new Uint8Array(32_768) });
@@ -126,7 +129,7 @@ test("a download whose blocks a slow disk still writes does not give way", () =>
   expect([1, 2, 3].map((nth) => phaseOf(rig, nth))).toEqual(["blocks", "blocks", "blocks"]);
 });
 
-test("a large image does not wait until small ones leave it all the room", () => {
+test("starts a large image without waiting for small ones to free the whole budget", () => {
   const rig = begin(MOST - 1);
   rig.upload(2, 100, "larger", imageOf(100));
   rig.done("put_promise");
@@ -135,16 +138,16 @@ test("a large image does not wait until small ones leave it all the room", () =>
   expect([1, 2].map((nth) => phaseOf(rig, nth))).toEqual(["blocks", "blocks"]);
 });
 
-test("an image that no server has is given up in the end, although it has its turn now and then", () => {
+test("eventually abandons an image that no source has, although its download is resumed periodically", () => {
   const rig = begin(MOST * 2);
   wait(rig, abandonMs * 2);
-  expect(rig.node.downloads.running.size).toBe(MOST * 2); // their uploaders are still connected
+  expect(rig.node.downloads.running.size).toBe(MOST * 2); // Their client is still connected.
   rig.feed({ kind: "conn_closed", conn: 2 as ConnId, why: "closed" });
   wait(rig, abandonMs * 3);
   expect(rig.node.downloads.running.size).toBe(0);
 });
 
-test("an append takes the place of one without a client, also if the index of that one has given way", () => {
+test("lets an append supersede a suspended download whose client has disconnected", () => {
   const rig = begin(MOST, true);
   rig.feed({ kind: "conn_closed", conn: 2 as ConnId, why: "closed" });
   rig.open(4);

@@ -1,4 +1,5 @@
-// A download begins while its upload record is being written, and its index may come as a difference.
+// Fetching the index: a download starts while its upload record is still being written, and the index may arrive as a
+// difference from an older one.
 define peers: start; repeat 2: gossip n% ConfigSync; gossip n% features=[many-blocks follow]
 define client: connect c1 offer="many-blocks, follow"
 define early: peers; client; upload a A@0; fail load_index index_missing; done GetIndex
@@ -6,7 +7,7 @@ define newer: has a A@-1s; start; connect c1 offer=$*
 define asking: newer $*; upload a B@0; done put_promise; watch GetIndex=sums; done load_index sums=[5 1 2]
 define difference: done GetIndex data=[1 2 3] isDifference=true
 
-# blocks are requested at once, and written when upload record, index and stage are durable
+# requests blocks immediately, but writes them only once the upload record, index and stage are durable
 early; done check_index image=A blocks=104; done GetBlocks; page /list-dir/site; open
 done store_index; open; done put_promise; open; done prepare_stage missing=all; open
 ----
@@ -16,18 +17,18 @@ done store_index; open; done put_promise; open; done prepare_stage missing=all; 
   open: prepare_stage /site/a A
   open: write_blocks /site/a
 
-# an upload record that cannot be written ends the download, and nothing of it is on the disk
+# aborts the download and leaves nothing on disk when the upload record cannot be written
 early; done check_index image=A blocks=104; fail put_promise no_space; done store_index revert_records; page /status/ downloads; open
 ----
   /status/ downloads=0
   open: nothing
 
-# a client of 0.6.12 is asked nothing before its upload is accepted
+# sends no request to a 0.6.12 client before accepting its upload
 peers; upload a A@0; open
 ----
   open: put_promise /site/a A@0
 
-# a server that is followed for an unknown image verifies it, and follows neighbours before its own record is durable
+# verifies an unknown image from a Follow request, and contacts neighbours before the upload record is durable
 peers; connect c2 from=n1 offer="many-blocks, follow"; watch verify dial
 send c2 Follow image=A number=9; send c2 Follow image=A number=10; done verify; open
 ----
@@ -36,23 +37,23 @@ send c2 Follow image=A number=9; send c2 Follow image=A number=10; done verify; 
   dial n2
   open: put_promise /site/a A@0, load_index A
 
-# a stranger brings no news
+# ignores a Follow request from an unlisted host
 peers; client; watch verify; send c1 Follow image=A
 ----
   nothing
 
-# the index that a client sends behind its upload is not requested
+# does not request an index that the client pushes after its upload request
 peers; client; watch GetIndex check_index=text; upload a A@0 verify=false; send c1 Index image=A
 done verify; fail load_index index_missing
 ----
   disk check_index text=<100 bytes, the last 0>
 
-# an index that a client sends before its upload counts for nothing
+# ignores an index that the client pushes before its upload request
 peers; client; watch GetIndex check_index; send c1 Index image=A; upload a A@0; fail load_index index_missing
 ----
   to c1: GetIndex A
 
-# an index with another hash is requested from the client
+# requests the index from the client when the first copy has the wrong hash
 early; watch GetIndex store_index; done check_index image=B blocks=104; skip 1500ms
 ----
   nothing
@@ -60,7 +61,7 @@ done put_promise; skip 1500ms
 ----
   to c1: GetIndex A
 
-# a difference is put together, and parsed beside the older index
+# applies an index difference, and parses the result against the older index
 asking index-differences; watch join_index=like store_index=[text like] prepare_stage
 difference; done join_index bytes=[9]; done store_index
 ----
@@ -69,12 +70,12 @@ difference; done join_index bytes=[9]; done store_index
   disk store_index B text=[9] like=A
   disk prepare_stage /site/a B
 
-# a holder without the feature gets no sums
+# sends no checksums to a source that does not support index differences
 asking many-blocks
 ----
   to c1: GetIndex B (no sums)
 
-# after a difference that the disk refuses, the holder is asked for the whole text, and blamed for one more difference
+# requests the full index after an invalid difference, and rejects any further difference from that source
 define refused: watch GetIndex=sums log:difference_refused log:index_refused; fail $* index_invalid
 asking index-differences; difference; refused join_index
 ----
@@ -91,7 +92,7 @@ asking index-differences; difference; done join_index; refused store_index; diff
   to c1: GetIndex B (no sums)
   log index_refused /site/a
 
-# a stranger's sums count in one request at a time, and only with the feature
+# honours an unlisted host's checksums in one request at a time, and only if it negotiated the feature
 define twice: newer $*; watch read_index=sums; repeat 2: send c1 GetIndexAt sums=[5 1 2]
 twice index-differences; done read_index
 ----
@@ -101,7 +102,7 @@ twice many-blocks; done read_index
 ----
   disk read_index A (no sums) (2 times)
 
-# the id alone is the last line of the index that the disk has verified
+# responds to an ID-only request with the last line of the verified index
 newer index-differences; watch GetIndexAt=data; send c1 GetIndexAt idOnly=true; done read_index bytes=0..200
 ----
   to c1: answer GetIndexAt data=<65 bytes, the last 199>

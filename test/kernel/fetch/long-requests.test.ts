@@ -1,4 +1,7 @@
-/** Requests are as long as the line carries in some milliseconds, for holders that offer it, and within the bounds of memory. */
+/**
+ * Tests request sizing. A request covers a few milliseconds of link capacity, provided that the source supports long
+ * responses and the memory limits allow it.
+ */
 import { describe, expect, test } from "vitest";
 import type { Limits } from "../../../kernel/config.ts";
 import { BLOCK_BYTES } from "../../../kernel/index/packed.ts";
@@ -9,12 +12,12 @@ import { fullBlocks, imageOf, type Rig, sentFrames } from "../rig.ts";
 const CLIENT = 2;
 const RELEASED = "many-blocks, follow";
 const LONG = `${RELEASED}, long-answers`;
-const GIGABIT = 125_000; // bytes a millisecond
+const GIGABIT = 125_000; // Bytes per millisecond.
 
 type Asked = { readonly id: number; readonly request: Extract<Request, { type: "GetBlocks" }> };
 type Case = { readonly offer?: string; readonly blocks?: number; readonly limits?: Partial<Limits> };
 
-/** A server that gets a large file from a client, which answers in the order of the requests. */
+/** Starts a download of one large file from a client that responds to requests in order. */
 function fetching(isSwarm: boolean, { offer = LONG, blocks = 3_000, limits = {} }: Case = {}) {
   const rig = startedWithPeers({ peers: isSwarm ? 2 : 0, limits });
   open(rig, CLIENT, "10.9.9.9:40000", offer);
@@ -23,7 +26,10 @@ function fetching(isSwarm: boolean, { offer = LONG, blocks = 3_000, limits = {} 
   rig.prepare(IMAGE, blocks, all);
   const asked: Asked[] = [];
   let [seen, answered, owedMs] = [0, 0, 0];
-  /** Gives so many answers over a line of this speed. Returns the blocks of each request that the server has sent meanwhile. */
+  /**
+   * Delivers `count` responses at the given link speed, and returns the block count of each request that the server
+   * sent in the meantime.
+   */
   function answer(count: number, bytesPerMs: number): readonly number[] {
     const look = (): void => {
       for (const each of sentFrames(rig.all.slice(seen), CLIENT))
@@ -54,35 +60,35 @@ function upload(rig: Rig, name: string, image: typeof IMAGE): void {
 }
 
 describe.each([
-  ["alone", false],
+  ["on a single server", false],
   ["in a swarm", true],
-])("%s", (_, isSwarm) => {
+])("request sizing %s", (_, isSwarm) => {
   test.each([
     { line: "1 Gbit/s", speed: GIGABIT, least: 28, most: 32 },
     { line: "500 Mbit/s", speed: GIGABIT / 2, least: 13, most: 17 },
     { line: "100 Mbit/s", speed: GIGABIT / 10, least: 2, most: 8 },
-  ])("the longest request behind $line has $least to $most blocks", ({ speed, least, most }) => {
+  ])("requests at most $least to $most blocks at a time on a $line link", ({ speed, least, most }) => {
     const longest = Math.max(...fetching(isSwarm).answer(25, speed));
     expect(longest).toBeGreaterThanOrEqual(least);
     expect(longest).toBeLessThanOrEqual(most);
   });
 
   test.each([
-    ["a client of a release without long answers", { offer: RELEASED }],
+    ["a client without the long-answers feature", { offer: RELEASED }],
     ["an image of 200 blocks", { blocks: 200 }],
-    ["a server with little room for all downloads", { limits: { blocksOfAllMax: 80 } }],
-  ])("%s gets no long request", (_case, given) => {
+    ["a server with a low total limit on blocks in flight", { limits: { blocksOfAllMax: 80 } }],
+  ])("keeps requests short for %s", (_case, given) => {
     expect(Math.max(...fetching(isSwarm, given).answer(20, GIGABIT))).toBeLessThanOrEqual(8);
   });
 
-  test("requests are short again when answers take long", () => {
+  test("shortens requests again when the link slows down", () => {
     const { answer } = fetching(isSwarm);
     expect(Math.max(...answer(15, GIGABIT))).toBeGreaterThan(16);
     answer(3, GIGABIT / 200);
     expect(Math.max(...answer(3, GIGABIT / 200))).toBeLessThanOrEqual(8);
   });
 
-  test("requests are short while a small image arrives", () => {
+  test("shortens requests while a small image is downloading", () => {
     const { rig, answer } = fetching(isSwarm);
     expect(Math.max(...answer(15, GIGABIT))).toBeGreaterThan(16);
     upload(rig, "urgent", imageOf(8));
@@ -92,7 +98,7 @@ describe.each([
   });
 });
 
-test("blocks are copied into memory only near the end of a download", () => {
+test("caches blocks in memory only near the end of a download", () => {
   const { rig, answer } = fetching(true, { blocks: 400 });
   while (rig.node.chores.transfer.fetched.blocks < 130) answer(1, GIGABIT);
   expect(rig.node.downloads.recent.size).toBe(0);

@@ -1,4 +1,7 @@
-/** Blocks that have moved in a file: which holders a server asks for sums, what it does without them, and what it gives to others. */
+/**
+ * Tests delta transfer, which uses weak checksums to find blocks that have moved within a file. Covers requesting the
+ * checksums, falling back without them, and serving them to peers.
+ */
 import { describe, expect, test } from "vitest";
 import type { Effect } from "../../../kernel/effect.ts";
 import { SUM_BYTES } from "../../../kernel/index/packed.ts";
@@ -27,7 +30,10 @@ const OLDER = { path: pathOf("a"), image: imageOf(6), file: "/file" as ByteStrin
 const all = (count: number) => Array.from({ length: count }, (_, at) => at);
 const sums = new Uint8Array(BLOCKS * SUM_BYTES).fill(7);
 
-/** The first half of a file is here; an older version of it is, too. */
+/**
+ * Starts a download in which the first ten blocks of a file are already staged and an older version of the file is
+ * available.
+ */
 function fetching(offer = "many-blocks, moved-blocks", blocks = BLOCKS) {
   const rig = createRig();
   rig.start();
@@ -67,18 +73,18 @@ test.each([
   { kind: "request", id: 3, request: { type: "GetSums", image: IMAGE, path: pathOf("a"), block: 70_000 } },
   { kind: "response", id: 3, response: answered(sums) },
   { kind: "response", id: 3, response: answered(null, true) },
-] as const)("$kind is read as it was written", (message) => {
+] as const)("round-trips a GetSums $kind", (message) => {
   expect(decodeFrame(encodeFrame(message))).toEqual({ ok: true, message });
 });
 
-test("an answer with more sums than a range has blocks is refused", () => {
+test("rejects a response with more checksums than a range has blocks", () => {
   const response = answered(new Uint8Array(SUMS_BLOCKS * SUM_BYTES + 1));
   expect(decodeFrame(encodeFrame({ kind: "response", id: 3, response }))).toMatchObject({
     code: "bad_field",
   });
 });
 
-test("an older version is searched by the client's sums before any of its blocks is requested", () => {
+test("searches the older version with the client's checksums before requesting any block", () => {
   const { rig, out } = fetching();
   const request = { type: "GetSums", image: IMAGE, path: pathOf("a"), block: 0 };
   expect(asked(out).map((each) => each.request)).toEqual([request]);
@@ -96,7 +102,7 @@ test("an older version is searched by the client's sums before any of its blocks
   expect(rig.node.chores.transfer.reused.blocks).toBe(10 + 7);
 });
 
-test("followers hear of many found blocks in one message", () => {
+test("announces many recovered blocks to followers in a single message", () => {
   const blocks = 2_000;
   const { rig, out } = fetching("many-blocks, moved-blocks", blocks);
   open(rig, 6, `${addressOf(2).split(":")[0]}:40002`, "follow");
@@ -112,10 +118,10 @@ test("followers hear of many found blocks in one message", () => {
 });
 
 test.each([
-  ["the client has none", answered(null)],
-  ["their number is wrong", answered(sums.subarray(8))],
-  ["the client cannot say", { type: "Error", text: "CantReadBlock" } as const],
-])("all blocks are requested in the end where %s", (_, response) => {
+  ["the client has no checksums", answered(null)],
+  ["the number of checksums is wrong", answered(sums.subarray(8))],
+  ["the client returns an error", { type: "Error", text: "CantReadBlock" } as const],
+])("eventually requests all missing blocks when %s", (_, response) => {
   const { rig, out } = fetching();
   const effects = [...rig.respond(CLIENT, asked(out)[0]!.id, response)];
   for (let round = 0; round < 50; round++) {
@@ -127,7 +133,7 @@ test.each([
   expect([...new Set(blocksAsked(effects))]).toEqual(all(BLOCKS).slice(10));
 });
 
-test("a holder that refuses is asked once, and its blocks are requested soon", () => {
+test("does not retry a source that refuses checksums, and requests its blocks promptly", () => {
   const { rig, out } = fetching();
   const effects = [...rig.respond(CLIENT, asked(out)[0]!.id, { type: "Error", text: "not for clients" })];
   for (let round = 0; round < 8; round++) effects.push(...rig.wait(250));
@@ -135,35 +141,35 @@ test("a holder that refuses is asked once, and its blocks are requested soon", (
   expect([...new Set(blocksAsked(effects))]).toEqual(all(BLOCKS).slice(10));
 });
 
-test("a client that does not offer the feature is asked for all blocks at once", () => {
+test("requests all missing blocks immediately from a client without the moved-blocks feature", () => {
   expect(blocksAsked(fetching("many-blocks").out)).toEqual(all(BLOCKS).slice(10));
 });
 
-describe("another server that asks for sums", () => {
+describe("a peer that requests checksums", () => {
   const ask = (rig: Rig, id: number, block = 0) =>
     sentFrames(
       rig.request(PEER, id, { type: "GetSums", image: IMAGE, path: pathOf("a"), block }),
       PEER,
     ).flatMap((each) => (each.kind === "response" ? [each.response] : []));
 
-  test("waits while they are on their way, and gets them from memory", () => {
+  test("receives a pending status while they are in flight, and then receives them from memory", () => {
     const { rig, out } = fetching();
     expect(ask(rig, 1)).toEqual([answered(null, true)]);
     rig.respond(CLIENT, asked(out)[0]!.id, answered(sums));
     expect(ask(rig, 2)).toEqual([answered(sums)]);
   });
 
-  test.each([1, BLOCKS, 2 ** 20])("gets none from block %i on, where no range begins", (block) => {
+  test.each([1, BLOCKS, 2 ** 20])("receives none for block %i, which does not start a range", (block) => {
     const { rig } = fetching();
     expect(ask(rig, 1, block)).toEqual([answered(null)]);
     expect(rig.node.downloads.running.get(pathOf("a"))?.moved.forOthers).toEqual([]);
   });
 
-  test("learns that there are none where the client cannot compute them", () => {
+  test("receives none if the client cannot compute them", () => {
     expect(ask(fetching("many-blocks").rig, 1)).toEqual([answered(null)]);
   });
 
-  test("gets those of a complete image from its file, which is read once for all that ask", () => {
+  test("receives them from a committed file, which is read once for concurrent requests", () => {
     const { rig, out } = fetching();
     rig.respond(CLIENT, asked(out)[0]!.id, answered(sums));
     rig.done("find_moved", { kind: "found", found: Uint8Array.of(0xff, 0xff, 0xff) });
@@ -174,7 +180,7 @@ describe("another server that asks for sums", () => {
     expect(rig.pending.some((each) => each.request.kind === "sum_blocks")).toBe(false);
   });
 
-  test("is refused when it is no server of the cluster", () => {
+  test("receives an error if it is not in the peer list", () => {
     const { rig } = fetching();
     const request = { type: "GetSums", image: IMAGE, path: pathOf("a"), block: 0 } as const;
     const [frame] = sentFrames(rig.request(CLIENT, 9, request), CLIENT);

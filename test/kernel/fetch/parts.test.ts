@@ -1,3 +1,4 @@
+/** Tests how an image is divided into shares, one for each server that the client uploads to. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { pieceAt, piecesOf, placeInPart, togetherOf } from "../../../kernel/fetch/parts.ts";
@@ -7,7 +8,7 @@ function indexOf(blockCount: number, averageBytes: number): PackedIndex {
   return { blockCount, totalBytes: blockCount * averageBytes } as PackedIndex;
 }
 
-test("the servers of a client get each block once, and a block that is wanted again is found from its place", () => {
+test("assigns each block to exactly one share, and maps a block back to its position in the share", () => {
   const sizes = fc.integer({ min: 1, max: BLOCK_BYTES });
   fc.assert(
     fc.property(
@@ -33,7 +34,7 @@ test("the servers of a client get each block once, and a block that is wanted ag
   );
 });
 
-test("a piece of small files has as many bytes as one of large blocks", () => {
+test("groups small blocks into pieces of about the same byte size as full blocks", () => {
   expect(togetherOf(indexOf(1_000, BLOCK_BYTES))).toBe(2);
   expect(togetherOf(indexOf(6_000, BLOCK_BYTES))).toBe(4);
   expect(togetherOf(indexOf(100_000, BLOCK_BYTES))).toBe(8);

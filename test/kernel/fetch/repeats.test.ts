@@ -1,4 +1,7 @@
-/** Equal blocks of an image travel once: the disk copies them to their other places. */
+/**
+ * Tests deduplication within an image: identical blocks are downloaded once and copied locally to their other
+ * positions.
+ */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import type { Effect } from "../../../kernel/effect.ts";
@@ -18,7 +21,9 @@ function offsetsAsked(effects: readonly Effect[]): readonly number[] {
   );
 }
 
-/** A stage that lacks these blocks of an image; `rings` as `ringsOf` gives them. */
+/**
+ * Starts a download whose stage is missing the given blocks. `rings` links identical blocks in the format of `ringsOf`.
+ */
 function fetching(count: number, missing: readonly number[], rings: readonly number[]) {
   const rig = promised(IMAGE);
   rig.done("load_index", { kind: "index", index: indexOf(IMAGE, count) });
@@ -29,7 +34,7 @@ function fetching(count: number, missing: readonly number[], rings: readonly num
 const repeats = ({ rig }: ReturnType<typeof fetching>) =>
   rig.pending.flatMap(({ request }) => (request.kind === "repeat_blocks" ? [request] : []));
 
-test("each set of equal blocks is a ring in ascending order", () => {
+test("links each set of identical blocks into a ring in ascending order", () => {
   const contents = fc.array(fc.nat(5), { maxLength: 40 });
   fc.assert(
     fc.property(contents, (blocks) => {
@@ -46,15 +51,15 @@ test("each set of equal blocks is a ring in ascending order", () => {
   );
 });
 
-test("blocks of one hash and two lengths are not equal", () => {
+test("does not treat blocks with the same hash but different lengths as identical", () => {
   const index = indexOf(IMAGE, 2);
   index.hashes.fill(7);
   index.sizes[1] = BLOCK_BYTES + 5;
   expect([...ringsOf(index)]).toEqual([]);
 });
 
-test("one of several equal blocks is requested, and the disk copies it to the other places", () => {
-  const fetched = fetching(4, all(4), [2, 1, 3, 0]); // 0, 2 and 3 are equal
+test("requests one of several identical blocks and copies it to the other positions", () => {
+  const fetched = fetching(4, all(4), [2, 1, 3, 0]); // Blocks 0, 2 and 3 are identical.
   expect(offsetsAsked(fetched.out)).toEqual([0, 1]);
   const { rig } = fetched;
   const [first] = sentFrames(fetched.out, 2).filter((each) => each.kind === "request");
@@ -70,7 +75,7 @@ test("one of several equal blocks is requested, and the disk copies it to the ot
   });
 });
 
-test("nothing is requested where the stage has an equal block already", () => {
+test("requests nothing when the stage already has an identical block", () => {
   const fetched = fetching(3, [0, 2], [1, 2, 0]);
   expect(offsetsAsked(fetched.out)).toEqual([]);
   expect(repeats(fetched)).toMatchObject([{ offsets: [BLOCK_BYTES], to: { offsets: [2 * BLOCK_BYTES, 0] } }]);
@@ -78,13 +83,13 @@ test("nothing is requested where the stage has an equal block already", () => {
   expect(fetched.rig.pending.map(({ request }) => request.kind)).toContain("commit");
 });
 
-test("equal blocks are requested after all where the stage's copy is damaged", () => {
+test("requests duplicate blocks from the network when the stage's copy is corrupted", () => {
   const { rig } = fetching(3, [0, 2], [1, 2, 0]);
   const out = rig.disk("repeat_blocks", { ok: false, code: "block_hash_mismatch", detail: "/file" });
   expect(offsetsAsked(out)).toEqual([2, 0]);
 });
 
-test("many places are written by several requests, a few at once", () => {
+test("splits many copies into batches and limits how many run concurrently", () => {
   const count = 1_000;
   const fetched = fetching(count, all(count).slice(1), [...all(count).slice(1), 0]);
   let places = 0;

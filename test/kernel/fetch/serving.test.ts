@@ -1,17 +1,17 @@
-/** What a server gives of an image while it fetches or commits that, where the memory behind the answer matters. */
+/** Tests how a server serves the index and blocks of an image that it is still downloading or committing. */
 import { expect, test } from "vitest";
 import { cacheIndex } from "../../../kernel/index/cache.ts";
 import { BLOCK_BYTES } from "../../../kernel/index/packed.ts";
 import { imageOf, indexOf } from "../rig.ts";
 import { player } from "../story/play.ts";
 
-test("the index goes to other servers before it is on the disk", () => {
+test("serves an index to peers before it has been written to disk", () => {
   const { scene, run, lines } = player(
     "start; gossip n1 features=all; connect c1 offer=all; upload a A@0; fail load_index index_missing; connect c2 from=n1 offer=all",
     "send c2 Follow image=A number=9; done GetIndex data=0..100; watch Have=[number have] GetIndex=data",
     "done check_index image=A blocks=104",
   );
-  // A thread of the disk takes the memory of the text that it stores.
+  // Storing the index transfers its buffer to a disk thread.
   const text = scene.take("store_index").fields["text"] as Uint8Array<ArrayBuffer>;
   structuredClone(text, { transfer: [text.buffer] });
   run("send c2 GetIndex image=A");
@@ -24,7 +24,7 @@ test("the index goes to other servers before it is on the disk", () => {
 test.each([
   ["many-blocks", 8],
   ["many-blocks, long-answers", 32],
-])("a server answers a side that offers %s with at most %i large blocks", (offer, count) => {
+])("limits a response to a requester that offers %s to %i full blocks", (offer, count) => {
   const { scene } = player(
     `start; connect c1 offer="${offer}"; upload a A@0; done put_promise load_index blocks=41`,
     "done prepare_stage missing=[40]; send c1 GetBlocks image=A blocks=0..40",
@@ -35,11 +35,11 @@ test.each([
   expect(scene.rig.node.serving.credit.strangers).toBe(count * BLOCK_BYTES);
 });
 
-test("a block of the committed image is not read while another one takes its name, nor after that has failed", () => {
+test("does not read blocks of the committed image while it is being replaced, or after that commit fails", () => {
   const { scene, run, lines } = player(
     "has a A@0; start; upload a B@1; done put_promise load_index prepare_stage",
   );
-  cacheIndex(scene.rig.node.serving.indexes, indexOf(imageOf(1), 2)); // its first block is that of B, too
+  cacheIndex(scene.rig.node.serving.indexes, indexOf(imageOf(1), 2)); // Image B has the same first block.
   const second = "send c1 GetBlock hash=1 hint={path=/site/a file=/file offset=32KiB}";
   run(`watch read_block=stage Error=text; send c1 GetBlock; ${second}; fail commit; ${second}`);
   const refused = 'to c1: answer Error text="block not found"';

@@ -1,3 +1,7 @@
+/**
+ * Tests the per-block state of a download (wanted, requested, writing, stored) and its progress mask, partly against a
+ * simple reference model.
+ */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import {
@@ -24,13 +28,16 @@ const op = (n: number) => n as OpId;
 const holder = (n: number) => String(n).padStart(32, "0") as MachineId;
 const create = (count: number) => createSlots(count, keyed(1, "slots"));
 
-test.each([32_768, 65_536, 1_048_576])("a requested block of %i bytes counts with all of them", (bytes) => {
-  const slots = create(2);
-  requested(slots, 0, holder(1), bytes);
-  expect(slots.onWayBytes).toBe(bytes);
-  failed(slots, 0, holder(1));
-  expect(slots.onWayBytes).toBe(0);
-});
+test.each([32_768, 65_536, 1_048_576])(
+  "counts a requested block of %i bytes as in flight until the request fails",
+  (bytes) => {
+    const slots = create(2);
+    requested(slots, 0, holder(1), bytes);
+    expect(slots.onWayBytes).toBe(bytes);
+    failed(slots, 0, holder(1));
+    expect(slots.onWayBytes).toBe(0);
+  },
+);
 
 test.each([
   [0, 0xffff],
@@ -43,13 +50,13 @@ test.each([
   [1401, 0x8000],
   [1500, 0x8000],
   [100_000, 0x8000],
-])("%i blocks to fetch start with the mask of the original", (count, mask) => {
+])("starts a download of %i blocks with the same progress mask as 0.6.12", (count, mask) => {
   expect(maskOf(create(count))).toBe(mask);
   expect(allStored(create(count))).toBe(count === 0);
 });
 
-test("a slice is told only when its last block is stored, not when it has arrived", () => {
-  const slots = create(1501); // slots 0 to 99 and 1500 are slice 0
+test("marks a slice as complete only when its last block is written, not when it arrives", () => {
+  const slots = create(1501); // Slice 0 has slots 0 to 99 and slot 1500.
   const slice = Array.from({ length: 1501 }, (_, slot) => slot).filter((slot) => sliceOf(slot) === 0);
   expect(slice).toHaveLength(101);
   for (const slot of slice) {
@@ -62,7 +69,7 @@ test("a slice is told only when its last block is stored, not when it has arrive
   expect(allStored(slots)).toBe(false);
 });
 
-test("slices are worked through in one shuffled order, the same for the same seed", () => {
+test("visits slices in a shuffled order that depends only on the seed", () => {
   expect(create(1401).order.toSorted((a, b) => a - b)).toEqual(Array.from({ length: SLICES }, (_, n) => n));
   expect(create(1401).order).toEqual(create(1401).order);
   const orders = Array.from({ length: 20 }, (_, n) => createSlots(1401, keyed(n)).order.join());
@@ -70,7 +77,7 @@ test("slices are worked through in one shuffled order, the same for the same see
   expect(create(250).order).toHaveLength(3);
 });
 
-test("a stranger, a duplicate and an early deadline leave the state equal", () => {
+test("ignores duplicate, stale and wrong-source events", () => {
   const slots = create(3);
   requested(slots, 0, holder(1));
   requested(slots, 1, holder(1));
@@ -79,7 +86,7 @@ test("a stranger, a duplicate and an early deadline leave the state equal", () =
   arrived(slots, 2, op(8));
   written(slots, 2, op(8));
   const before = structuredClone(slots);
-  expect(failed(slots, 0, holder(2))).toBe(false); // a stranger cancels nothing
+  expect(failed(slots, 0, holder(2))).toBe(false); // Only the requested source can fail a request.
   expect(failed(slots, 1, holder(1))).toBe(false);
   expect(arrived(slots, 1, op(9))).toBe(false);
   expect(arrived(slots, 2, op(9))).toBe(false);
@@ -98,7 +105,7 @@ test("a stranger, a duplicate and an early deadline leave the state equal", () =
 
 type Kind = ReturnType<typeof kindOf>;
 type TwinSlot = { kind: Kind; from: number; op: number };
-/** The slow obvious form: one object a slot and one array a slice. */
+/** Reference model with one object per slot and one array per slice. */
 class Twin {
   readonly slots: TwinSlot[];
   readonly queues: number[][] = Array.from({ length: 15 }, () => []);
@@ -141,7 +148,7 @@ function expectSame(slots: Slots, twin: Twin): void {
   expect(allStored(slots)).toBe(kinds.every((kind) => kind === "stored"));
 }
 
-test("any sequence of inputs: the arrays say what the slow twin says", () => {
+test("matches the reference model after any sequence of events", () => {
   const inputs = fc.array(
     fc.tuple(
       fc.constantFrom("ask", "arrive", "arrive", "fail", "write", "write", "tear"),
@@ -191,7 +198,7 @@ test("any sequence of inputs: the arrays say what the slow twin says", () => {
   }
 });
 
-test("a whole download ends with everything stored, whatever fails on the way", () => {
+test("finishes a download despite failed requests and failed writes", () => {
   const slots = create(1234);
   let steps = 0;
   for (; !allStored(slots); steps++) {

@@ -1,3 +1,4 @@
+/** Tests zone-aware neighbour selection, which lets each block enter a zone only once. */
 import { expect, test } from "vitest";
 import { NEIGHBOURS } from "../../../kernel/fetch/neighbours.ts";
 import { pieceAt, piecesOf } from "../../../kernel/fetch/parts.ts";
@@ -16,7 +17,7 @@ const servers = Array.from({ length: 90 }, (_, at) => ({
   zone: ["a", "b", null][at % 3] ?? null,
 }));
 
-test("a server follows servers of its zone and a few others, and each zone requests each block once from outside", () => {
+test("follows mostly same-zone servers, so that each zone requests each block from outside exactly once", () => {
   for (const zone of ["a", "b", null]) {
     const times = new Uint8Array(BLOCKS);
     for (const self of servers.filter((each) => each.zone === zone)) {
@@ -38,19 +39,19 @@ test("a server follows servers of its zone and a few others, and each zone reque
   }
 });
 
-test("without zones nothing is far", () => {
+test("selects no remote neighbours when no zones are configured", () => {
   const [self, ...others] = servers.map(({ machine }) => ({ machine, zone: null }));
-  if (self === undefined) throw new Error("there are servers");
+  if (self === undefined) throw new Error("the server list must not be empty");
   expect(around(self, others, imageOf(7))).toMatchObject({ far: [], part: null });
 });
 
-test("names of zones that differ only in letter case are one zone", () => {
+test("compares zone names case-insensitively", () => {
   const others = servers.slice(1).map(({ machine }) => ({ machine, zone: "frankfurt" }));
   const self = { machine: machineOf(99), zone: "Frankfurt" };
   expect(around(self, others, imageOf(7))).toMatchObject({ far: [], part: null });
 });
 
-test("a packet has the zone of its sender; one with other characters counts for none", () => {
+test("carries the sender's zone in a packet, and drops a zone with invalid characters", () => {
   const packet = { machine: machineOf(1), yourConfig: null, message: NOTHING };
   expect(decodePacket(encodePacket({ ...packet, zone: "eu-1" }))).toMatchObject({
     ok: true,

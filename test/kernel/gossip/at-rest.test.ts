@@ -1,4 +1,4 @@
-/** What a cluster at rest is spared, and that it is spared no longer when something happens. */
+/** Tests the shortcuts that gossip takes in an idle cluster, and that they never hide a change. */
 import { expect, test } from "vitest";
 import { DEFAULT_LIMITS } from "../../../kernel/config.ts";
 import type { Effect } from "../../../kernel/effect.ts";
@@ -31,21 +31,21 @@ const digestsIn = (effects: readonly Effect[]) =>
     message.type === "BaseDirs" ? message.baseDirs.get(SITE) : message.type,
   );
 
-test("a round that says the same sends the bytes of the one before, and the next change is in the next round", () => {
+test("reuses the encoded packet while nothing changes, and gossips a change in the next round", () => {
   const rig = createRig({ peers: 1 });
   rig.start([HERE]);
   rig.gossip(1, NOTHING);
   const [first] = packetsOf(rig.wait(ROUND_MS));
   const [second] = packetsOf(rig.wait(ROUND_MS));
   expect(second).toBe(first);
-  // Nothing is on its way, and yet the directory is another one, as after signatures that were learnt.
+  // Change the digest without any download, as happens when a server merges new signatures.
   const known = rig.node.reconcile.digests.get(SITE);
-  if (known === undefined) throw new Error("a directory with an image has a digest");
+  if (known === undefined) throw new Error("a directory with an image must have a digest");
   rig.node.reconcile.digests.set(SITE, { ...known, digest: OTHER });
   expect(digestsIn(rig.wait(ROUND_MS))).toEqual([OTHER]);
 });
 
-test("a packet that says nothing takes back what the one before has said", () => {
+test("clears a peer's watched paths when it sends an empty packet", () => {
   const rig = createRig();
   rig.start([HERE]);
   rig.gossip(1, { ...NOTHING, watching: [X] });
@@ -54,13 +54,13 @@ test("a packet that says nothing takes back what the one before has said", () =>
   expect(rig.node.gossip.view.peers.get(machineOf(1))?.watching).toEqual(new Set());
 });
 
-test("a peer at rest that others say is waiting is told of the image here", () => {
+test("notifies an idle peer of a complete image when another peer reports that it is waiting for it", () => {
   const rig = createRig();
   rig.start([HERE]);
   rig.gossip(1, NOTHING);
   rig.gossip(2, NOTHING);
   const digest = rig.node.reconcile.digests.get(SITE)?.digest;
-  if (digest === undefined) throw new Error("a directory with an image has a digest");
+  if (digest === undefined) throw new Error("a directory with an image must have a digest");
   rig.gossip(1, { type: "Reconcile", path: SITE, digest, watches: new Map([[X, [machineOf(2)]]]) });
   const told = sentPackets(rig.wait(ROUND_MS)).filter(
     ({ to, packet: { message } }) =>
@@ -69,13 +69,13 @@ test("a peer at rest that others say is waiting is told of the image here", () =
   expect(told).toHaveLength(1);
 });
 
-test("no question is waited for that an answer, its deadline or the end of its connection has closed", () => {
+test("stops tracking a request after its response, its timeout or the end of its connection", () => {
   const asking = () => {
     const rig = createRig();
     rig.start();
     rig.gossip(1, { ...NOTHING, baseDirs: new Map([[SITE, OTHER]]) });
     const dialled = rig.all.find((each) => each.kind === "dial");
-    if (dialled?.kind !== "dial") throw new Error("a listing is asked for");
+    if (dialled?.kind !== "dial") throw new Error("the server must request the listing");
     rig.feed({ kind: "conn_open", conn: dialled.conn, address: dialled.address, side: "dialled" });
     expect(hasCalls(rig.node.links)).toBe(true);
     return { rig, conn: dialled.conn };
@@ -85,7 +85,7 @@ test("no question is waited for that an answer, its deadline or the end of its c
   expect(hasCalls(closed.rig.node.links)).toBe(false);
   const answered = asking();
   const [question] = sentFrames(answered.rig.all, answered.conn);
-  if (question?.kind !== "request") throw new Error("a listing is asked for");
+  if (question?.kind !== "request") throw new Error("the server must request the listing");
   answered.rig.respond(answered.conn, question.id, {
     type: "GetBaseDir",
     configHash: OTHER,
@@ -94,13 +94,13 @@ test("no question is waited for that an answer, its deadline or the end of its c
   });
   expect(hasCalls(answered.rig.node.links)).toBe(false);
   const late = asking();
-  // It is asked a few times.
+  // Allow time for several retries.
   for (let time = 0; time < 5 * DEFAULT_LIMITS.requestMs; time += ROUND_MS) late.rig.wait(ROUND_MS);
   expect(late.rig.node.links.conns.get(late.conn)?.calls.size).toBe(0);
   expect(hasCalls(late.rig.node.links)).toBe(false);
 });
 
-test("a client that uploads an image is asked for it, also when it never announced it", () => {
+test("requests blocks from an uploading client even if it never sent PublishImage", () => {
   const rig = createRig();
   rig.start();
   rig.open(2);

@@ -1,4 +1,7 @@
-/** A list of directories that does not fit into a packet: fragments of a datagram are dropped by many networks. */
+/**
+ * Tests the exchange of config lists that do not fit in one packet. Many networks drop fragmented datagrams, so servers
+ * gossip a digest and fetch the list over HTTP.
+ */
 import { FEATURES } from "../../../kernel/features/feature.ts";
 import { expect, test } from "vitest";
 import { DEFAULT_LIMITS } from "../../../kernel/config.ts";
@@ -22,7 +25,7 @@ const keysOf = (name: string, count = 300) =>
 const listOf = (keys: readonly string[]) => keys.map((key) => `/${key}` as VPath);
 const isLong = (effect: Effect) => effect.kind === "send_datagram" && effect.bytes.length > packetBytesMax;
 
-test("servers with hundreds of directories know those of each other, and send no long datagram", () => {
+test("servers with hundreds of directories learn each other's config lists without oversized datagrams", () => {
   const long: string[] = [];
   const world = createWorld({
     seed: "lists",
@@ -32,7 +35,7 @@ test("servers with hundreds of directories know those of each other, and send no
       },
     },
   });
-  // Servers 1 and 2 have the same directories, 3 has others, 4 has one.
+  // Servers 1 and 2 have the same directories, server 3 has different ones, and server 4 has only one.
   const configured = [keysOf("a"), keysOf("a"), keysOf("b"), ["a-1000"]];
   const names = configured.map((_, at) => `n${at + 1}`);
   const states: (() => NodeState)[] = [];
@@ -96,7 +99,7 @@ function hear(rig: Rig, more: Partial<Packet> = {}, from: Address = addressOf(1)
   return rig.feed({ kind: "datagram", from, bytes });
 }
 
-test("a peer that leaves the digest without an answer, as 0.6.12 does, gets the list whole", () => {
+test("sends the full list to a peer that does not acknowledge the digest, such as 0.6.12", () => {
   const keys = keysOf("a");
   const rig = createRig({ keys, peers: 1 });
   rig.start();
@@ -109,7 +112,7 @@ test("a peer that leaves the digest without an answer, as 0.6.12 does, gets the 
   expect(lists).toMatchObject([{ to: addressOf(1), packet: { message: { paths: listOf(keys) } } }]);
 });
 
-test("one that answers gets the digest again as long as it does not know the list, and the list if 0.6.12 takes its place", () => {
+test("keeps sending the digest to a peer that acknowledges it, and sends the full list once it stops", () => {
   const rig = createRig({ keys: keysOf("a"), peers: 1 });
   rig.start();
   const tell = () => {
@@ -125,7 +128,7 @@ test("one that answers gets the digest again as long as it does not know the lis
   expect([tell(), tell()].map((told) => told.filter(isLong).length)).toEqual([0, 1]);
 });
 
-test("a list is asked for once for all that are configured alike, and again when no answer came", () => {
+test("fetches a list once for all peers with the same digest, and retries at another peer after a failure", () => {
   const peers = 20;
   const rig = createRig({ peers });
   rig.start();
@@ -155,7 +158,7 @@ test("a list is asked for once for all that are configured alike, and again when
   const known = [...rig.node.gossip.view.peers.values()].filter(
     ({ configs }) => configs.size === list.length,
   );
-  expect(known).toHaveLength(peers - 1); // the one that did not answer tells it again
+  expect(known).toHaveLength(peers - 1); // The peer that failed must gossip its digest again.
   say(digestOfConfigList(list));
   expect(asked()).toEqual([]);
   expect([...rig.node.gossip.view.peers.values()].every(({ configs }) => configs.size === list.length)).toBe(
@@ -163,7 +166,7 @@ test("a list is asked for once for all that are configured alike, and again when
   );
 });
 
-test("lists that all differ are asked for a few at a time, and never because of a datagram alone", () => {
+test("fetches at most eight different lists at a time, and never directly in reaction to a datagram", () => {
   const rig = createRig({ peers: 30 });
   rig.start();
   const effects = Array.from({ length: 30 }, (_, at) =>
@@ -182,7 +185,7 @@ test("lists that all differ are asked for a few at a time, and never because of 
   ).toHaveLength(8);
 });
 
-test("a peer that knows the old list is told the new one", () => {
+test("sends the new config list to a peer that still has the old one", () => {
   const { scene, run } = player("start");
   const { rig } = scene;
   const before = rig.node.directories.digest;

@@ -1,4 +1,4 @@
-/** In a cluster of more servers than a round goes to, most of what could be said is of use to no peer. */
+/** Tests how gossip avoids redundant traffic when a cluster has more servers than one round reaches. */
 import { expect, test } from "vitest";
 import { DEFAULT_LIMITS } from "../../../kernel/config.ts";
 import type { Effect } from "../../../kernel/effect.ts";
@@ -23,7 +23,7 @@ const MANY = 3 * gossipFanout;
 const SITE = "/site" as VPath;
 const X = pathOf("x");
 
-/** A server that has an image, and has heard all of its peers. */
+/** Returns a server that has one image and has received gossip from each of its `peers`. */
 function among(peers: number): Rig {
   const rig = createRig({ peers });
   rig.start([found(X, stateOf(imageOf(1), WALL))]);
@@ -38,16 +38,16 @@ function quietRound(rig: Rig): readonly Effect[] {
   return rig.wait(gossipIntervalMs);
 }
 
-test("a round goes to fewer peers when nothing has changed for a while, and to all of its peers again with news", () => {
+test("reduces the fan-out after a quiet period, and restores it when there is an update", () => {
   const rig = among(MANY);
   expect(typesIn(rig.wait(gossipIntervalMs))).toHaveLength(gossipFanout);
   expect(typesIn(quietRound(rig))).toHaveLength(quietFanout);
   rig.gossip(1, { ...NOTHING, watching: [X] });
-  // The one that waits, and others at random, which may be the same one.
+  // The round goes to the waiting peer and to random peers, which may include the same one.
   expect(typesIn(rig.wait(gossipIntervalMs)).length).toBeGreaterThanOrEqual(gossipFanout);
 });
 
-test("a server with a client that waits goes on telling so", () => {
+test("keeps the full fan-out while a client is waiting", () => {
   const rig = among(MANY);
   rig.open(2);
   rig.upload(2, 1, "x", imageOf(2), WALL + 1);
@@ -55,23 +55,23 @@ test("a server with a client that waits goes on telling so", () => {
   expect(typesIn(quietRound(rig))).toHaveLength(gossipFanout);
 });
 
-test("a few servers tell each other everything in every round, as 0.6.12 does", () => {
+test("gossips to every peer in every round in a small cluster, as 0.6.12 does", () => {
   const rig = among(gossipFanout);
   expect(typesIn(quietRound(rig))).toHaveLength(gossipFanout);
 });
 
-test("a stranger is greeted with the config list, and then told like others until it answers", () => {
+test("sends ConfigSync to a new peer first, and regular gossip after that", () => {
   const rig = createRig({ peers: 1 });
   rig.start();
   const [greeting] = sentPackets(rig.wait(gossipIntervalMs));
   expect([greeting?.packet.message.type, greeting?.packet.yourConfig]).toEqual(["ConfigSync", null]);
   expect(typesIn(rig.wait(gossipIntervalMs))).toEqual(["BaseDirs"]);
-  // Its answer is the second packet and the last one: it has ours already.
+  // The peer's reply completes the handshake, because it already has our config list.
   const bytes = sentPackets(rig.gossip(1, { type: "ConfigSync", paths: [] }));
   expect(bytes).toEqual([]);
 });
 
-test("a stranger whose answers do not reach us is told our config list again, each in another round", () => {
+test("resends ConfigSync to peers that never reply, one peer per round", () => {
   const rig = createRig({ peers: 3 });
   rig.start();
   rig.wait(gossipIntervalMs);
@@ -81,11 +81,12 @@ test("a stranger whose answers do not reach us is told our config list again, ea
   const greeted = toldIn("ConfigSync");
   expect(greeted.flat().toSorted()).toEqual([1, 1, 2, 2, 3, 3].map(addressOf));
   expect(greeted.every((each) => each.length <= 1)).toBe(true);
-  // Base directories take turns: a peer that missed each tenth round might never hear of some.
+  // Regular gossip must continue: base directories rotate, so a peer that missed every tenth round might never see some
+  // of them.
   expect(toldIn("BaseDirs")).toEqual(rounds.map(() => [1, 2, 3].map(addressOf)));
 });
 
-test("a peer that greets while the greeting of the server is lost has an answer at once, with which both know all", () => {
+test("replies immediately to a peer's ConfigSync when its own was lost", () => {
   const rig = createRig({ peers: 1 });
   rig.start();
   expect(typesIn(rig.wait(gossipIntervalMs))).toEqual(["ConfigSync"]);
@@ -96,7 +97,7 @@ test("a peer that greets while the greeting of the server is lost has an answer 
   expect(more).toEqual([]);
 });
 
-test("an image that a peer lists as complete is acknowledged among many only when a client waits here, or has just left", () => {
+test("acknowledges a gossiped complete image in a large cluster only if a client is waiting or recently left", () => {
   const complete = new Map([[X, imageOf(1)]]);
   const acknowledged = (rig: Rig): boolean =>
     typesIn(rig.gossip(1, { ...NOTHING, complete })).includes("CompleteAck");
@@ -110,11 +111,11 @@ test("an image that a peer lists as complete is acknowledged among many only whe
   expect(acknowledged(rig)).toBe(true);
   for (let passed = 0; passed <= 600_000; passed += 60_000) rig.wait(60_000);
   expect(acknowledged(rig)).toBe(false);
-  // A peer that says it by itself waits for the answer.
+  // An explicit `Complete` message is always acknowledged, because its sender waits for the reply.
   expect(typesIn(rig.gossip(1, { type: "Complete", path: X, image: imageOf(1) }))).toContain("CompleteAck");
 });
 
-test("a message in which all is as here is no reason to look further, until something changes here", () => {
+test("does nothing for gossip that matches the local digests, until the local state changes", () => {
   const rig = among(MANY);
   const digest = rig.node.reconcile.digests.get(SITE)?.digest as Digest;
   const said = { ...NOTHING, baseDirs: new Map([[SITE, digest]]) };

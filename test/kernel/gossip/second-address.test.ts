@@ -1,4 +1,7 @@
-/** A server that speaks from another address than the listed one is heard once it has shown that it is there, too. */
+/**
+ * Tests address aliases. A server that sends from an unlisted address is accepted once it echoes a nonce that was sent
+ * to its listed address.
+ */
 import { expect, test } from "vitest";
 import type { Effect } from "../../../kernel/effect.ts";
 import type { Address, MachineId } from "../../../kernel/ids.ts";
@@ -13,7 +16,7 @@ function say(rig: Rig, from: Address, machine: MachineId, more: Partial<Packet> 
   return rig.feed({ kind: "datagram", from, bytes });
 }
 
-/** The number that was last sent to an address. */
+/** Returns the nonce that was last sent to `to`. */
 function numberFor(rig: Rig, to: Address): string {
   const asked = sentPackets(rig.all).filter((each) => each.to === to && each.packet.ask !== undefined);
   return asked.at(-1)?.packet.ask ?? "none";
@@ -32,7 +35,7 @@ function waiting(): Rig {
   return rig;
 }
 
-test("the number that was sent to a listed address makes the one from which it comes back another of that server", () => {
+test("accepts an unlisted address as an alias once it echoes the nonce sent to the listed address", () => {
   const rig = waiting();
   say(rig, OTHER, machineOf(1));
   expect(status(rig)).toMatchObject({
@@ -43,13 +46,13 @@ test("the number that was sent to a listed address makes the one from which it c
   expect(status(rig)).toMatchObject({ peers: { known: 1 }, datagrams_refused: { unlisted: 2, from: [] } });
   say(rig, OTHER, machineOf(1));
   expect(status(rig).datagrams_refused.unlisted).toBe(2);
-  // It is spoken to where it is listed.
+  // Outgoing packets still go to the listed address.
   expect(new Set(sentPackets(rig.wait(1_000)).map(({ to }) => to))).toEqual(
     new Set([addressOf(1), addressOf(2)]),
   );
 });
 
-test("a stranger that makes up a machine id, or repeats a number of before, is not listened to and sent nothing", () => {
+test("ignores an unlisted host that forges a machine ID or replays a nonce, and sends it nothing", () => {
   const rig = waiting();
   const number = numberFor(rig, addressOf(1));
   say(rig, OTHER, machineOf(1), { answers: [number] });
@@ -64,7 +67,7 @@ test("a stranger that makes up a machine id, or repeats a number of before, is n
   expect(status(rig)).toMatchObject({ peers: { known: 1 }, datagrams_refused: { from: [stranger] } });
 });
 
-test("a number from an unlisted address is passed on to peers that are not heard; one from a listed address goes back", () => {
+test("echoes a listed peer's nonce to that peer, and an unlisted address's nonce only to silent peers", () => {
   const rig = waiting();
   const [one, two] = ["11".repeat(8), "22".repeat(8)];
   const back = sentPackets(say(rig, addressOf(2), machineOf(2), { ask: two }));
@@ -76,7 +79,7 @@ test("a number from an unlisted address is passed on to peers that are not heard
   expect(told.map(({ to, packet }) => [to, packet.answers])).toEqual([[addressOf(1), [one]]]);
 });
 
-test("a known server that begins to speak from another address is asked at once at the listed one", () => {
+test("immediately challenges a known peer at its listed address when it sends from a new address", () => {
   const rig = createRig({ peers: 2 });
   rig.start();
   for (const each of [1, 2]) rig.gossip(each, NOTHING);
@@ -89,7 +92,7 @@ test("a known server that begins to speak from another address is asked at once 
   expect(status(rig).datagrams_refused.unlisted).toBe(before);
 });
 
-test("an address goes with the listed one that it belongs to", () => {
+test("drops an alias when its listed address leaves the peer list", () => {
   const rig = waiting();
   say(rig, OTHER, machineOf(1), { answers: [numberFor(rig, addressOf(1))] });
   rig.feed({ kind: "peers_resolved", peers: [{ address: addressOf(2), name: "n2" }] });

@@ -1,4 +1,7 @@
-/** Silent servers at addresses of IPv6, in large clusters and in closed ones. silence.story has the usual cases. */
+/**
+ * Tests the failure detector with IPv6 addresses, large clusters and cluster keys. `silence.story` covers the common
+ * cases.
+ */
 import { expect, test } from "vitest";
 import type { Effect } from "../../../kernel/effect.ts";
 import type { Address, MachineId } from "../../../kernel/ids.ts";
@@ -11,13 +14,13 @@ import { peerOf, serverIn } from "../trust/peer.ts";
 const packetOf = (machine: MachineId) => encodePacket({ machine, yourConfig: null, message: NOTHING });
 const page = (value: object) => new TextEncoder().encode(JSON.stringify(value));
 
-/** The status page of a server. */
+/** Returns the status page of the server with this number. */
 const own = (number: number) => page({ machine_id: machineOf(number), run: `run ${number}` });
 const numberAt = (address: Address): number => Number(/\.(\d+):/.exec(address)?.[1]);
 
 /**
- * So many seconds, in which these say something. Status pages are what `answer` makes of addresses; without it those that are heard
- * answer.
+ * Advances time by `seconds` while the peers in `heard` gossip. `answer` returns the status page at an address; by
+ * default only the gossiping peers respond.
  */
 function pass(
   rig: Rig,
@@ -45,13 +48,13 @@ function pass(
 const problemsOf = (rig: Rig) => Object.fromEntries(rig.node.problems.list);
 const silentOf = (rig: Rig) =>
   (statusPage(rig.node, "/status/") as { peers: { silent: readonly object[] } }).peers.silent;
-/** Lines of the log about problems that begin. */
+/** Returns the log messages of newly reported problems. */
 const toldOf = (rig: Rig) =>
   rig.all.flatMap((effect) =>
     effect.kind === "trace" && effect.mark === "problem" ? [String(effect.fields["what"])] : [],
   );
 
-test("an address of IPv6 is that of the server of 0.6.12 that is heard at the one of IPv4 with its name", () => {
+test("attributes a silent IPv6 address to the 0.6.12 server that gossips from the same name's IPv4 address", () => {
   const rig = createRig();
   rig.start();
   const peers = [addressOf(1), "[fd00::1]:24783" as Address].map((address) => ({ address, name: "old" }));
@@ -61,11 +64,11 @@ test("an address of IPv6 is that of the server of 0.6.12 that is heard at the on
 });
 
 test.each([
-  ["one address of a kind each, heard at one", [1], []],
-  ["one address of a kind each, heard at none", [], [1]],
-  ["two servers, one heard at each kind", [1, 12], []],
-  ["two servers, one heard", [1], [2]],
-] as const)("of a name with %s", (what, heard, silent) => {
+  ["one IPv4 and one IPv6 address, one of them active", [1], []],
+  ["one IPv4 and one IPv6 address, neither active", [], [1]],
+  ["two servers, one active on IPv4 and one on IPv6", [1, 12], []],
+  ["two servers, only one of them active", [1], [2]],
+] as const)("reports the silent servers behind a host name with %s", (what, heard, silent) => {
   const rig = createRig();
   rig.start();
   const addressAt = (number: number): Address =>
@@ -86,17 +89,17 @@ test.each([
   expect(Object.keys(problemsOf(rig))).toEqual(silent.map((number) => `peer ${addressAt(number)}`));
 });
 
-test("a server is no problem of its own, also where it cannot reach its own address", () => {
+test("never reports itself as silent, even if it cannot reach its own address", () => {
   const rig = createRig({ peers: 1 });
   rig.start();
   const peers = [addressOf(1), addressOf(2)].map((address, at) => ({ address, name: `n${at}` }));
-  rig.feed({ kind: "peers_resolved", peers }); // n0 is the name of this one
+  rig.feed({ kind: "peers_resolved", peers }); // n0 is this server's own name.
   rig.gossip(2, NOTHING, SELF);
   pass(rig, 100, []);
   expect([problemsOf(rig), silentOf(rig)]).toEqual([{}, []]);
 });
 
-test("a server that leaves the list is no problem any more", () => {
+test("clears the problem of a silent server when it leaves the peer list", () => {
   const rig = createRig({ peers: 2 });
   rig.start();
   pass(rig, 90, [1]);
@@ -105,7 +108,7 @@ test("a server that leaves the list is no problem any more", () => {
   expect(problemsOf(rig)).toEqual({});
 });
 
-test("in a cluster where each peer is heard seldom none is a problem as long as greetings are answered", () => {
+test("reports no peer as silent in a large cluster where peers gossip rarely but reply when contacted", () => {
   const peers = 200;
   const rig = createRig({ peers });
   rig.start();
@@ -125,7 +128,7 @@ test("in a cluster where each peer is heard seldom none is a problem as long as 
 
 const answering = (address: Address) => own(numberAt(address));
 
-test("in a large cluster `network` does not wait until each server was asked", () => {
+test("reports the `network` problem in a large cluster without first probing every peer", () => {
   const rig = createRig({ peers: 200 });
   rig.start();
   for (let at = 1; at <= 200; at++) rig.gossip(at, NOTHING);
@@ -134,10 +137,10 @@ test("in a large cluster `network` does not wait until each server was asked", (
   expect([Object.keys(problemsOf(rig)), toldOf(rig).length]).toEqual([["network"], 1]);
 });
 
-test("a server that has gone back to a program without the key has that one problem, which a reload ends", () => {
+test("reports only a key problem for a peer that was downgraded to a version without keys, and clears it on reload", () => {
   const rig = serverIn("mixed", { peers: 1 });
   peerOf(rig, 1).prove();
-  pass(rig, 400, [1], () => null); // 0.6.12 speaks no TLS
+  pass(rig, 400, [1], () => null); // 0.6.12 does not support TLS.
   expect(problemsOf(rig)).toEqual({ [`key of ${addressOf(1)}`]: expect.stringContaining("SIGHUP") });
   rig.feed({ kind: "config_changed", directories: rig.node.config.directories });
   pass(rig, 2, [], answering);
@@ -145,7 +148,7 @@ test("a server that has gone back to a program without the key has that one prob
   expect([problemsOf(rig), toldOf(rig).length]).toEqual([{}, 1]);
 });
 
-test("a server with a foreign key is not called silent", () => {
+test("reports a key problem, not silence, for a peer with a different cluster key", () => {
   const rig = serverIn("closed", { peers: 1 });
   for (let round = 0; round < 40; round++) {
     rig.feed({ kind: "datagram_unopened", from: addressOf(1) });

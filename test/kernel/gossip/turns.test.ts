@@ -1,4 +1,7 @@
-/** Base directories take turns in gossip, so that a peer that has missed a change hears of each in time. */
+/**
+ * Tests that gossip rotates through all base directories, so that a peer that missed a change eventually sees every
+ * digest.
+ */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { DEFAULT_LIMITS } from "../../../kernel/config.ts";
@@ -11,7 +14,7 @@ import { addressOf, machineOf, SELF, sentPackets } from "../rig.ts";
 
 const START = 0 as MonoMs;
 
-/** The base directories that are named in so many rounds. */
+/** Returns the base directories that are gossiped within the given number of rounds. */
 function namedIn(rounds: number, paths: readonly VPath[]): ReadonlySet<VPath> {
   const view = createView(SELF, DEFAULT_LIMITS);
   setListed(view, [{ address: addressOf(1), name: "n1" }]);
@@ -46,7 +49,7 @@ function namedIn(rounds: number, paths: readonly VPath[]): ReadonlySet<VPath> {
 
 const pathOfLength = (length: number, at: number) => `/${String(at).padStart(length, "n")}` as VPath;
 
-test("each base directory is named within as many rounds as there are, whatever their number and lengths", () => {
+test("gossips each of n base directories within n rounds, whatever the lengths of their paths", () => {
   const lengths = fc.array(
     fc.oneof(fc.integer({ min: 5, max: 60 }), fc.integer({ min: 5, max: VPATH_LENGTH_MAX - 1 })),
     {
@@ -62,13 +65,13 @@ test("each base directory is named within as many rounds as there are, whatever 
   );
 });
 
-test("one whose path no packet holds keeps no place of the others", () => {
-  const long = (at: number) => `/${"é".repeat(700)}${at}` as VPath; // two bytes each
+test("skips a path that is too long for any packet without starving the others", () => {
+  const long = (at: number) => `/${"é".repeat(700)}${at}` as VPath; // Each é takes two bytes.
   const paths = [long(0), long(1), pathOfLength(20, 2), long(3), pathOfLength(20, 4)];
   expect([...namedIn(paths.length, paths)]).toEqual([paths[2], paths[4]]);
 });
 
-test("one round names ten base directories with short paths", () => {
+test("fits ten base directories with short paths into one round", () => {
   expect(
     namedIn(
       5,

@@ -1,4 +1,4 @@
-/** The page of kept versions. */
+/** Tests how the signed payload is reconstructed from a row of the version history page. */
 import { expect, test } from "vitest";
 import { signedBytes } from "../../../kernel/history/page.ts";
 import { uploadPayload } from "../../../kernel/signature/payload.ts";
@@ -10,12 +10,12 @@ const ROW = {
   signatures: [{ timestamp: "2026-12-22T10:00:00.000Z", signature: "ssh-ed25519 AAAA" }],
 } as const;
 
-test("a row says which bytes its keys have signed", () => {
+test("reconstructs the payload that a row's signatures cover", () => {
   const timestamp = Date.parse("2026-12-22T10:00:00.000Z");
   expect(signedBytes(pathOf("a"), ROW)).toEqual(uploadPayload(pathOf("a"), imageOf(1), timestamp));
 });
 
-test("a row without an image id or a time has none", () => {
+test("returns null for a row without a valid image ID or timestamp", () => {
   expect(signedBytes(pathOf("a"), { ...ROW, image: "no image" })).toBeNull();
   expect(signedBytes(pathOf("a"), { ...ROW, signatures: [] })).toBeNull();
 });

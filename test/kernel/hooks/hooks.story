@@ -1,11 +1,12 @@
-// When commands of the operator run, what is written down of them, and what others hear.
+// Hooks: when the `check` and `after` hooks run, which hook state is persisted, and how clients learn the results.
+// The `mark` in disk requests is the hook state, and `owed` lists the versions whose `after` hook has yet to run.
 define restarted: start $*; wait 1s
 define hooked: restarted $*; done read_marks
 define arrive: upload a $*; done put_promise load_index prepare_stage
 define check: done ready_stage at=@5; done list_changes
 define pass: done run_hook find_written
 
-# a check sees the complete tree, and its commit follows
+# runs the check hook on the complete stage, and commits when it passes
 hooked check=lint; arrive A@0; watch run_hook=[stage old changes] commit=isReady receipts
 done ready_stage list_changes bytes=[1 2]
 ----
@@ -17,7 +18,7 @@ done commit
 ----
   to c1: ReceivedImage /site/a A
 
-# a refused version is written down before it is given up, and only a newer one is taken again
+# persists a rejection before aborting the upload, and checks the image again when it is signed again
 hooked check=lint; arrive A@0; check; watch put_mark=mark run_hook receipts
 fail run_hook; done find_written
 ----
@@ -33,7 +34,7 @@ arrive A@1; check
 ----
   run check /site/a A
 
-# a version into which its check has written is refused once, and images that share its files are mended
+# rejects a version that the check hook modified, and repairs the images that share its files
 define writes: has a B@-1; hooked check=lint; arrive A@0; check; $* run_hook
 define told: watch put_mark=mark receipts; done find_written files=[/log]; done put_mark abort
 define mended: watch find_written=[stage since] put_promise problems=what; open find_written; done find_written files=[/log]
@@ -48,7 +49,7 @@ mended
   disk put_promise /site/a B@-1
   problem: damage of /site/a: the stored version is damaged, the `check` hook modified log: the server downloads it again as soon as a peer has it; change the hook so that it writes elsewhere
 
-# the same holds for a check that has refused, or has not come to its end
+# detects files modified by a check hook that rejected the version or did not finish
 define writes: has a B@-1; hooked check=lint; arrive A@0; check; fail run_hook $*
 define mended: watch receipts; done find_written files=[/log]; done put_mark abort find_written files=[/log]; open put_promise
 writes refused; mended; page /history/site/a refused; page /status/ problems.about
@@ -64,7 +65,7 @@ writes failed; mended; page /history/site/a refused; page /status/ problems.abou
   /history/site/a refused=A@0
   /status/ problems.about=["hooks of /site/a" "damage of /site/a"]
 
-# files that a check has written before the server ends it are found before its tree is deleted
+# looks for files modified by a cancelled check hook before deleting the stage
 has a B@-1; hooked check=lint; arrive A@0; check; watch find_written=stage delete_old=stage problems
 arrive C@1; repeat 2: done find_written files=[/log]
 ----
@@ -73,25 +74,25 @@ arrive C@1; repeat 2: done find_written files=[/log]
   disk find_written /site/a B stage=null
   problem: damage of /site/a
 
-# a tree that cannot be looked at after its check is compared again by the commit
+# verifies the stage again in the commit when it cannot be inspected after the check hook
 hooked check=lint; arrive A@0; check; watch commit=isReady
 done run_hook; fail find_written
 ----
   disk commit /site/a A (no isReady)
 
-# a version that another one supersedes is checked no longer
+# cancels the check hook when its version is superseded
 hooked check=lint; watch run_hook end_hook commit
 arrive A@0; check; arrive B@1
 ----
   run check /site/a A
   end_hook
 always find_written: done find_written
-done ready_stage; fail run_hook; done list_changes run_hook // the refusal is too late for A, and says nothing of B
+done ready_stage; fail run_hook; done list_changes run_hook // The late rejection of A does not affect B.
 ----
   run check /site/a B
   disk commit /site/a B
 
-# a version counts as received when its command has ended, and that is on the disk
+# sends the receipt only after the after hook has finished and its result is durable
 hooked after=reload; watch commit=mark run_hook=stage receipts
 arrive A@0; done commit list_changes run_hook
 ----
@@ -101,7 +102,7 @@ done put_mark
 ----
   to c1: ReceivedImage /site/a A
 
-# a start runs the command that was cut off: none that has ended, and none for a version that has gone
+# reruns an interrupted after hook at start-up, but not one that finished or whose version is gone
 define owing: has a A@0; restarted after=reload; watch run_hook=old; done read_marks owed=[$*]; always list_changes: done list_changes
 owing A@0{old=B}
 ----
@@ -110,27 +111,27 @@ owing; owing B@0{old=null}
 ----
   nothing
 
-# of versions in quick succession the last one has its command run
+# skips the after hook of intermediate versions when several are committed in quick succession
 hooked after=reload; watch run_hook=old
 put a A@0; done list_changes; put a B@1; put a C@2; done run_hook list_changes
 ----
   run after /site/a A old=null
   run after /site/a C old=A
 
-# a version that comes back during its own command is compared with the skipped one
+# passes the skipped version as the old one when a version is restored while its after hook is running
 hooked after=reload; watch run_hook=old
 put a A@0; done list_changes; put a B@1; put a A@2; done run_hook list_changes
 ----
   run after /site/a A old=null
   run after /site/a A old=B
 
-# a command that ends with its directory counts as not run
+# does not record a result for a hook that is cancelled because its directory was removed
 hooked after=reload; put a A@0; done list_changes; watch put_mark log:config_changed
 config; fail run_hook failed
 ----
   log config_changed
 
-# until a start knows which commands have ended, no client hears of an image
+# sends no receipt after a restart until the hook state has been read
 has a A@0; restarted after=reload; watch receipts
 upload a A@0
 ----
@@ -139,7 +140,7 @@ done read_marks
 ----
   to c1: ReceivedImage /site/a A
 
-# until a start knows which commands have ended, no new version takes its name
+# commits no new version after a restart until the hook state has been read
 has a A@0; restarted after=reload; watch commit=mark
 arrive B@1; done ready_stage
 ----
@@ -148,20 +149,20 @@ done read_marks owed=[A@0{old=null}]
 ----
   disk commit /site/a B mark={owed=[A@0{old=null} B@1{old=null}] refused=null failed=null}
 
-# a refused version stays refused when an older one comes after it
+# keeps a rejection on record when an older version is committed afterwards
 restarted check=lint; done read_marks refused=B@1; arrive A@0; check; watch commit=mark
 pass; page /status/ problems.what
 ----
   disk commit /site/a A mark={owed=[] refused=B@1 failed=null}
   /status/ problems.what=["the `check` hook rejected 00000000; deploy a corrected version, or fix the server and run `ciruela release retry`"]
 
-# a client whose version is replaced while its command runs hears of that at once
+# immediately notifies a client whose version is replaced while its after hook is running
 hooked after=reload; put a A@0; done list_changes; watch receipts
 put a B@5
 ----
   to c1: AbortedImage /site/a A superseded_by_newer
 
-# a client that waits for other servers hears that its version was replaced here
+# notifies a client that is still waiting for other servers when its version is replaced here
 start; watch receipts
 put a A@0; put a B@5
 ----
@@ -169,23 +170,23 @@ put a A@0; put a B@5
   to c1: AbortedImage /site/a A superseded_by_newer
   to c1: ReceivedImage /site/a B
 
-# a client hears of a failed command before the disk has written that down
+# sends the receipt for a failed after hook without waiting for the hook state to be written
 hooked after=reload; put a A@0; done list_changes; watch receipts
 fail run_hook
 ----
   to c1: ReceivedImage /site/a A
 
-# after a restart the page still tells of a refused version and of a failed command
+# still reports a rejected version and a failed after hook following a restart
 define marked: has a A@0; restarted check=lint after=reload; watch problems=what; done read_marks $*
 marked refused=B@5{why="exit code 1: line 3"}
-marked refused=B@5 // an older release has written no reason
+marked refused=B@5 // Older releases did not record a reason.
 marked failed=A@0{why="exit code 2"}
 ----
   problem: hooks of /site/a: the `check` hook rejected 00000000: exit code 1: line 3; deploy a corrected version, or fix the server and run `ciruela release retry`
   problem: hooks of /site/a: the `check` hook rejected 00000000; deploy a corrected version, or fix the server and run `ciruela release retry`
   problem: hooks of /site/a: the `after` hook failed for 00000000: exit code 2; deploy a corrected version, or fix the server and run `ciruela release retry`
 
-# another check may take the version that the one before has refused
+# clears a rejection when the check hook's command changes
 has a A@0; restarted check=lint; done read_marks refused=B@5; watch put_mark=mark problems
 config site check=lint; page /history/site/a refused
 ----
@@ -197,10 +198,10 @@ config site check=mended; page /history/site/a refused
   problem over: hooks of /site/a
   /history/site/a refused=null
 
-# a version that is signed again has its failed command run once more, and counts as received after that
+# reruns a failed after hook when the version is signed again, and delays the receipt until it finishes
 has a A@0; restarted after=reload; done read_marks failed=A@0{why="exit code 1"}; watch receipts GetIndexAt=isOwing problems
 upload a A@5; done put_state put_mark list_changes
-send c1 GetIndexAt; done read_index bytes=1 // a client that compares the index itself waits as well
+send c1 GetIndexAt; done read_index bytes=1 // A client that polls the index must wait too.
 ----
   problem: hooks of /site/a
   problem over: hooks of /site/a
@@ -212,11 +213,11 @@ done put_mark
 ----
   to c1: ReceivedImage /site/a A
 
-# a client hears what the check of another server has said, also where a shorter message has come first
+# forwards a peer's hook results to the client, even after forwarding a receipt without them
 define round: gossip n1 complete={/site/a=A} features=all
 define report: gossip n1 Complete image=A hooks={check=passed after=null how="" output=""}
 start; connect c1 offer=all; put a A@0; watch ReceivedImage=[machine hooks]
-round // the report of the hooks is on its way
+round // The peer's hook report is still in flight.
 ----
   nothing
 round

@@ -1,10 +1,11 @@
+/** Tests the hash table that finds a block of an index by its hash. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { findBlock, tableOf } from "../../../kernel/index/block-table.ts";
 import { hashOfBlock } from "../../../kernel/index/view.ts";
 import { indexOf } from "../trees.ts";
 
-test("a table finds the last of its blocks with a hash, also among hashes that begin alike", () => {
+test("finds the last block with a given hash, even among hashes with the same prefix", () => {
   const hash = fc.tuple(fc.nat(3), fc.nat(3));
   fc.assert(
     fc.property(fc.array(hash, { minLength: 1, maxLength: 20 }), fc.nat(20), (marks, some) => {

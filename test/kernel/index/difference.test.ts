@@ -1,4 +1,4 @@
-/** What differs between two trees, by a slow twin over plain objects; and what an audit makes of it. */
+/** Tests the tree diff against a simple reference implementation, and the audit findings that are derived from it. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { type Expectation, expectationOf, findingOf } from "../../../kernel/client/audit.ts";
@@ -11,7 +11,7 @@ import { utf8Encode } from "../../../kernel/text.ts";
 import { digestBytes } from "../../digest.ts";
 import { anyTree, indexOf, type Tree } from "../trees.ts";
 
-test("each entry that differs is named once for each way in which it does, and no other is", () => {
+test("reports each difference between two trees exactly once", () => {
   fc.assert(
     fc.property(anyTree, anyTree, (one, two) => {
       const [a, b] = [indexOf(one), indexOf(two)];
@@ -57,7 +57,7 @@ const TREE: Tree = {
 };
 const good = printIndex(indexOf(TREE), digestBytes);
 
-/** As a reader would answer of a server that sends this text. */
+/** Returns the reader's result for a server that sends `text` as its index. */
 function readingOf(text: Uint8Array, signers: number, timestamp = 1): Reading {
   const parsed = parseIndex(text, { image: null }, digestBytes);
   if (!parsed.ok) return { ok: false, code: "index_invalid", detail: parsed.code, text };
@@ -77,9 +77,9 @@ function edited(change: (text: string) => string): Uint8Array {
   return utf8Encode(change(String.fromCharCode(...good.text)));
 }
 
-test("a wrong id, a missing file, a changed mode and a flipped byte are told apart", () => {
+test("distinguishes a wrong image ID, a missing file, a changed mode and a corrupted byte", () => {
   const right = readingOf(good.text, 0);
-  if (!right.ok) throw new Error("the index is sound");
+  if (!right.ok) throw new Error("the unmodified index must be valid");
   const expected: Expectation = { image: right.index.image, index: right.index };
   expect(findingOf(expected, right)).toBeNull();
   const sound = (tree: Tree) =>
@@ -106,9 +106,9 @@ test("a wrong id, a missing file, a changed mode and a flipped byte are told apa
   });
 });
 
-test("every byte of an index that is flipped is noticed", () => {
+test("detects a flipped bit in any byte of an index", () => {
   const right = readingOf(good.text, 0);
-  if (!right.ok) throw new Error("the index is sound");
+  if (!right.ok) throw new Error("the unmodified index must be valid");
   const expected: Expectation = { image: right.index.image, index: right.index };
   for (let at = 0; at < good.text.length; at++) {
     const text = good.text.slice();
@@ -117,7 +117,7 @@ test("every byte of an index that is flipped is noticed", () => {
   }
 });
 
-test("without an expectation it is the newest that a known key has signed", () => {
+test("expects the newest image signed by a known key when the user names none", () => {
   const other = printIndex(indexOf({}), digestBytes).text;
   const imageOf = (readings: readonly Reading[]): ImageId | null => expectationOf(readings)?.image ?? null;
   expect(imageOf([readingOf(other, 0, 9), readingOf(good.text, 1, 2)])).toBe(good.image);

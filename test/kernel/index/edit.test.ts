@@ -1,4 +1,4 @@
-/** Edits of an index against a slow twin over a plain object of paths, and what each of them may not. */
+/** Tests index edits against a reference model over a map of paths, and checks which edits are rejected. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { applyEdits, type Edit } from "../../../kernel/index/edit.ts";
@@ -11,7 +11,7 @@ import type { ByteString } from "../../../kernel/text.ts";
 import { digestBytes } from "../../digest.ts";
 import { anyTree, indexOf, type Leaf, type Tree, treeOf } from "../trees.ts";
 
-/** What stands at each path: a leaf of the index, something put, or a directory. */
+/** The model's entry at a path: an original file or link, a file that an edit has put, or a directory. */
 type Node = Leaf | { readonly put: number; readonly executable: boolean } | "directory";
 type World = Map<string, Node>;
 
@@ -33,7 +33,7 @@ const above = (path: string) =>
 const below = (world: World, path: string) =>
   [...world.keys()].filter((each) => each === path || each.startsWith(`${path}/`));
 
-/** The same as `applyEdits`, path by path; false when it cannot be. */
+/** Reference implementation of `applyEdits` for one edit. Returns false if the edit is invalid. */
 function twin(world: World, edit: Edit, number: number): boolean {
   const blocked = (path: string) =>
     above(path).some((each) => (world.get(each) ?? "directory") !== "directory");
@@ -87,12 +87,12 @@ const anyEdit: fc.Arbitrary<Edit> = fc.oneof(
   fc.record({ kind: fc.constant("set_exec" as const), path, executable }),
 );
 
-test("any edits of any tree do what they do to paths one by one, or are refused at the same one", () => {
+test("matches the reference model for any sequence of edits, and rejects the same edits", () => {
   let applied = 0;
   fc.assert(
     fc.property(anyTree, fc.array(anyEdit, { maxLength: 6 }), (tree, wished) => {
       const world = worldOf(tree);
-      // An edit that cannot be is tried alone, and then left out, so that the later ones are reached.
+      // Check that each invalid edit is rejected, then drop it so that later edits are still exercised.
       const edits: Edit[] = [];
       for (const edit of wished) {
         const before = new Map(world);
@@ -123,7 +123,7 @@ test("any edits of any tree do what they do to paths one by one, or are refused 
       );
       const { text, image } = printIndex(base, digestBytes);
       expect(parseIndex(text, { image }, digestBytes)).toMatchObject({ ok: true });
-      // Its runs save work, and change no result.
+      // The common ranges are only an optimisation and must not change any result.
       const older = { text: printIndex(indexOf(tree), digestBytes).text, runs };
       expect(printUnsealed(base, older).body).toEqual(printUnsealed(base).body);
       expect(requestedOf(base, indexOf(tree), runs)).toEqual(requestedOf(base, indexOf(tree)));
@@ -133,12 +133,12 @@ test("any edits of any tree do what they do to paths one by one, or are refused 
   expect(applied).toBeGreaterThan(300);
 });
 
-/** An empty file has no hash to tell it by. */
+/** Resets the content marker of an empty file, which has no block hash to carry it. */
 function zeroed(leaf: Leaf): Leaf {
   return "size" in leaf && leaf.size === 0 ? { ...leaf, mark: 0 } : leaf;
 }
 
-test("no edit is no change", () => {
+test("leaves an index unchanged when there are no edits", () => {
   const index = indexOf({ "/a": { size: 40_000, mark: 1, executable: true }, "/d/l": { target: "x" } });
   expect(applyEdits(index, [])).toEqual({
     ok: true,
@@ -153,7 +153,7 @@ const TREE: Tree = {
 };
 const at = (text: string) => text as ByteString;
 
-test.each(["/copy/b", "/d/b"])("a directory and its copy are changed separately: %s is removed", (gone) => {
+test.each(["/copy/b", "/d/b"])("edits a directory and its copy independently when %s is removed", (gone) => {
   const copy = { kind: "copy", from: at("/d"), to: at("/copy") } as const;
   const edited = applyEdits(indexOf(TREE), [copy, { kind: "remove", path: at(gone) }]);
   const { [gone]: _, ...left }: Tree = { ...TREE, "/copy/b": TREE["/d/b"] as Leaf };
@@ -173,7 +173,7 @@ test.each([
   [{ kind: "set_exec", path: at("/l"), executable: true }, "is_a_link"],
   [{ kind: "set_exec", path: at("/d"), executable: true }, "is_a_directory"],
   [{ kind: "remove", path: at("/") }, "is_the_root"],
-] as const)("%j is refused as %s, with its number", (edit, code) => {
+] as const)("rejects %j with %s and reports its position", (edit, code) => {
   const first = { kind: "make_directory", path: at("/new") } as const;
   expect(applyEdits(indexOf(TREE), [first, edit])).toMatchObject({ ok: false, code, detail: "1" });
 });

@@ -1,3 +1,4 @@
+/** Tests locating a block from the path and offset hint of a block request, including paths that are not UTF-8. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { findHinted, printHintPath } from "../../../kernel/index/hint.ts";
@@ -12,7 +13,7 @@ const name = fc
   .map((bytes) => String.fromCharCode(...bytes))
   .filter((text) => text !== "." && text !== "..");
 
-/** Files of two blocks each, in one directory; every block has a hash of its own. */
+/** Builds an index with a two-block file for each name. Every block has a unique hash. */
 function indexOf(names: readonly string[]): PackedIndex {
   const builder = createBuilder("blake2b/256", 32_768);
   addDirectory(builder, "/" as ByteString);
@@ -23,7 +24,7 @@ function indexOf(names: readonly string[]): PackedIndex {
   return { ...body, image: "" } as unknown as PackedIndex;
 }
 
-test("the block of any name is found by the hint that is printed for it, also where the spelling is a name too", () => {
+test("finds a block by its printed hint for any file name, even if the escaped name also exists as a file", () => {
   fc.assert(
     fc.property(fc.uniqueArray(name, { minLength: 1, maxLength: 8 }), (names) => {
       const all = [...new Set([...names, "\xe9", "\\xe9"])];

@@ -1,3 +1,7 @@
+/**
+ * Tests the index text format against the vectors in `test/vectors`, with round trips of random trees and with
+ * malformed input.
+ */
 import { readFileSync } from "node:fs";
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
@@ -44,7 +48,10 @@ function contentOf(content: Content): Buffer {
   return Buffer.from(Uint8Array.from({ length: count }, (_, at) => at % (content.mod ?? 1)));
 }
 
-/** The described tree in index order, by a slow obvious sort: a directory, its files, then its sub-directories. */
+/**
+ * Builds the index of a vector's tree. The order comes from an independent sort: each directory, then its files, then
+ * its subdirectories.
+ */
 function bodyOf(tree: readonly Node[], hashName: HashName): IndexBody {
   const builder = createBuilder(hashName, 32_768);
   const nodes = tree.map((node) => ({
@@ -79,16 +86,16 @@ function bodyOf(tree: readonly Node[], hashName: HashName): IndexBody {
 
 describe.each(
   vectors.trees.flatMap((tree) => Object.entries(tree.indexes).map(([hash, want]) => ({ tree, hash, want }))),
-)("the tree $tree.name by $hash", ({ tree, hash, want }) => {
+)("test vector $tree.name with $hash", ({ tree, hash, want }) => {
   const text = readFileSync(`test/vectors/${want.file}`);
 
-  test("prints as the vector", () => {
+  test("prints the expected index text and image ID", () => {
     const printed = printIndex(bodyOf(tree.tree, hash as HashName), digestBytes);
     expect(printed.image).toBe(want.image_id);
     expect(Buffer.from(printed.text).equals(text)).toBe(true);
   });
 
-  test("parses, and prints again as it was", () => {
+  test("round-trips through the parser and the printer", () => {
     const parsed = parseIndex(text, { image: want.image_id as ImageId }, digestBytes);
     if (!parsed.ok) throw new Error(`${parsed.code} ${parsed.detail}`);
     expect(Buffer.from(printIndex(parsed.value, digestBytes).text).equals(text)).toBe(true);
@@ -96,7 +103,7 @@ describe.each(
   });
 });
 
-test("another block size is for tools, not for transfers", () => {
+test("rejects a non-default block size unless the caller allows it", () => {
   const { file, image_id, block_size } = vectors.other_block_size;
   const text = readFileSync(`test/vectors/${file}`);
   expect(parseIndex(text, ANY, digestBytes)).toMatchObject({ ok: false, code: "index_bad_block_size" });
@@ -104,20 +111,23 @@ test("another block size is for tools, not for transfers", () => {
   expect(parsed).toMatchObject({ ok: true, value: { image: image_id, blockBytes: block_size } });
 });
 
-test.each(malformed.cases)("$name: $why", ({ text_latin1, strict_parser, name }) => {
-  const parsed = parseIndex(Buffer.from(text_latin1, "latin1"), ANY, digestBytes);
-  const verdict = parsed.ok ? "accept" : "reject";
-  expect(`${name} ${verdict}`).toBe(`${name} ${strict_parser}`);
-});
+test.each(malformed.cases)(
+  "gives the expected verdict for $name: $why",
+  ({ text_latin1, strict_parser, name }) => {
+    const parsed = parseIndex(Buffer.from(text_latin1, "latin1"), ANY, digestBytes);
+    const verdict = parsed.ok ? "accept" : "reject";
+    expect(`${name} ${verdict}`).toBe(`${name} ${strict_parser}`);
+  },
+);
 
-test("the right index of another image is refused before its entries are read", () => {
+test("rejects a valid index of a different image before parsing its entries", () => {
   const [one, two] = vectors.trees;
   const text = readFileSync(`test/vectors/${one?.indexes["blake2b/256"].file}`);
   const image = two?.indexes["blake2b/256"].image_id as ImageId;
   expect(parseIndex(text, { image }, digestBytes)).toMatchObject({ ok: false, code: "index_hash_mismatch" });
 });
 
-/** Entries of random trees, in index order, with names that need escapes. */
+/** Generates the entries of a random directory, with names that need escaping. */
 const entries = fc
   .uniqueArray(fc.uint8Array({ minLength: 1, maxLength: 6 }).map(byteString), { minLength: 1, maxLength: 12 })
   .chain((names) =>
@@ -164,7 +174,7 @@ const trees = fc.tuple(entries, entries).map(([root, sub]) => {
   return { body: build(builder), made };
 });
 
-test("a printed index is parsed as the same entries, and every file is found by its path", () => {
+test("round-trips a random tree, and finds every file and block in the parsed index", () => {
   fc.assert(
     fc.property(trees, ({ body, made }) => {
       const printed = printIndex(body, digestBytes);
@@ -193,7 +203,7 @@ test("a printed index is parsed as the same entries, and every file is found by 
   );
 });
 
-test("a changed byte anywhere behind the header is refused", () => {
+test("rejects an index with any byte after the header changed", () => {
   const text = readFileSync("test/vectors/index/escapes.blake2b.ds1");
   const start = text.indexOf(10) + 1;
   for (let at = start; at < text.length; at++) {
@@ -203,7 +213,7 @@ test("a changed byte anywhere behind the header is refused", () => {
   }
 });
 
-test("an index cut anywhere is refused, and random bytes never throw", () => {
+test("rejects truncated indexes and random bytes without throwing", () => {
   const text = readFileSync("test/vectors/index/dir1.blake2b.ds1");
   for (let end = 0; end < text.length; end++)
     expect(parseIndex(text.subarray(0, end), ANY, digestBytes).ok).toBe(false);
@@ -212,7 +222,7 @@ test("an index cut anywhere is refused, and random bytes never throw", () => {
   );
 });
 
-test("random bodies under a right footer never throw either", () => {
+test("never throws on a random body with a valid footer", () => {
   const piece = fc.constantFrom(
     "/",
     "/a",
@@ -247,7 +257,7 @@ test("random bodies under a right footer never throw either", () => {
   expect(reached).toBeGreaterThan(10);
 });
 
-test("a value has one spelling", () => {
+test("accepts only the canonical escaping of a name", () => {
   fc.assert(
     fc.property(fc.uint8Array(), (bytes) => {
       const text = escapeBytes(byteString(bytes));

@@ -1,4 +1,6 @@
-/** Merging of three trees: its laws, and a slow twin that compares path by path. */
+/**
+ * Tests the three-way merge of trees against algebraic laws and a reference implementation that merges path by path.
+ */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import type { IndexBody } from "../../../kernel/index/builder.ts";
@@ -11,7 +13,7 @@ import { digestBytes } from "../../digest.ts";
 import { printIndex } from "../../print-index.ts";
 import { anyTree, indexOf, type Leaf, type Tree, treeOf } from "../trees.ts";
 
-/** A tree of which some files are moved, and which may have empty directories. */
+/** Generates the index of a random tree that may contain empty directories. */
 const anyIndex: fc.Arbitrary<IndexBody> = fc
   .tuple(anyTree, fc.subarray(["/a", "/d2", "/d2/e", "/d2/e/a", "/e"]))
   .map(([tree, directories]) => {
@@ -19,12 +21,12 @@ const anyIndex: fc.Arbitrary<IndexBody> = fc
     for (const path of directories) {
       const edit: Edit = { kind: "make_directory", path: path as ByteString };
       const edited = applyEdits(index, [edit]);
-      if (edited.ok) index = edited.value.base; // a file may stand there
+      if (edited.ok) index = edited.value.base; // The edit fails if a file has that path.
     }
     return index;
   });
 
-/** Versions that have much in common: most entries of the second come from the first. */
+/** Generates a base tree and two modified versions that keep most of its entries. */
 const anyVersions = fc
   .tuple(anyTree, fc.tuple(anyTree, anyTree), fc.infiniteStream(fc.nat(9)))
   .map(([base, changes, draws]) => {
@@ -54,7 +56,7 @@ function worldOf(index: IndexBody): World {
   return new Map(paths.map((path) => [path, leaves[path] ?? "directory"]));
 }
 
-/** What both sides together have at a path; undefined: nothing; null: they do not agree. */
+/** Reference merge for one path. Returns undefined if the path is absent from the result, or null on a conflict. */
 function merged(
   before: Leaf | "directory" | undefined,
   own: Leaf | "directory" | undefined,
@@ -94,7 +96,7 @@ function twin(base: World, own: World, theirs: World): World | Set<string> {
   return conflicts.size > 0 ? conflicts : out;
 }
 
-test("any three trees become what their paths become one by one, or conflict at the same paths", () => {
+test("produces the same tree or the same conflicts as a path-by-path merge", () => {
   const seen = { merged: 0, conflicts: 0, both: 0 };
   fc.assert(
     fc.property(anyThree, ([base, own, theirs]) => {
@@ -120,7 +122,7 @@ test("any three trees become what their paths become one by one, or conflict at 
   expect(seen.both).toBeGreaterThan(200);
 });
 
-test("the order of the two sides does not matter", () => {
+test("gives the same result when the two sides are swapped", () => {
   fc.assert(
     fc.property(anyThree, ([base, own, theirs]) => {
       expect(mergeTrees(base, own, theirs)).toEqual(mergeTrees(base, theirs, own));
@@ -129,7 +131,7 @@ test("the order of the two sides does not matter", () => {
   );
 });
 
-test("a side without changes gives the other side, and equal changes are no conflict", () => {
+test("returns the changed side if only one side changed, and accepts identical changes", () => {
   fc.assert(
     fc.property(anyThree, ([base, own]) => {
       expect(mergeTrees(base, base, own)).toEqual({ ok: true, tree: own });
@@ -143,44 +145,51 @@ test("a side without changes gives the other side, and equal changes are no conf
 const file = (mark: number, executable = false): Leaf => ({ size: 5, mark, executable });
 
 test.each<[string, Tree, Tree, Tree, readonly string[]]>([
-  ["another content", { "/a": file(1) }, { "/a": file(2) }, { "/a": file(3) }, ["/a"]],
-  ["removed against changed", { "/a": file(1), "/b": file(1) }, { "/b": file(1) }, { "/a": file(2) }, ["/a"]],
+  ["different content changes", { "/a": file(1) }, { "/a": file(2) }, { "/a": file(3) }, ["/a"]],
   [
-    "another link target",
+    "a file that one side removed and the other changed",
+    { "/a": file(1), "/b": file(1) },
+    { "/b": file(1) },
+    { "/a": file(2) },
+    ["/a"],
+  ],
+  [
+    "different link targets",
     { "/l": { target: "a" } },
     { "/l": { target: "b" } },
     { "/l": { target: "c" } },
     ["/l"],
   ],
-  ["another kind", {}, { "/a": file(1) }, { "/a": { target: "b" } }, ["/a"]],
-  ["new with another exec bit", {}, { "/a": file(1) }, { "/a": file(1, true) }, ["/a"]],
-  ["a file against a directory", {}, { "/a": file(1) }, { "/a/b": file(1) }, ["/a"]],
+  ["a file and a link at the same path", {}, { "/a": file(1) }, { "/a": { target: "b" } }, ["/a"]],
+  ["new files with different exec bits", {}, { "/a": file(1) }, { "/a": file(1, true) }, ["/a"]],
+  ["a file and a directory at the same path", {}, { "/a": file(1) }, { "/a/b": file(1) }, ["/a"]],
   [
-    "a removed directory with something new",
+    "a new file in a removed directory",
     { "/d/a": file(1) },
     {},
     { "/d/a": file(1), "/d/b": file(1) },
     ["/d"],
   ],
-])("a conflict: %s", (_, base, own, theirs, conflicts) => {
+])("reports a conflict for %s", (_, base, own, theirs, conflicts) => {
   expect(mergeTrees(indexOf(base), indexOf(own), indexOf(theirs))).toEqual({ ok: false, conflicts });
 });
 
-test("one side changes the content of a file, the other its exec bit: it gets both", () => {
+test("combines a content change from one side with an exec bit change from the other", () => {
   const [base, own, theirs] = [file(1), file(2), file(1, true)].map((leaf) => indexOf({ "/a": leaf }));
-  if (base === undefined || own === undefined || theirs === undefined) throw new Error("three trees");
+  if (base === undefined || own === undefined || theirs === undefined)
+    throw new Error("expected three trees");
   expect(mergeTrees(base, own, theirs)).toEqual({ ok: true, tree: indexOf({ "/a": file(2, true) }) });
 });
 
 const three = (trees: readonly Tree[]): readonly IndexBody[] => trees.map(indexOf);
 
-test("what was sent and has arrived is no change of the other side, and later changes go on top of it", () => {
+test("does not treat our own earlier upload as a remote change, and applies later changes on top", () => {
   fc.assert(
     fc.property(anyThree, anyIndex, ([base, sent, own], theirs) => {
       for (const wasThere of [false, true])
         expect(mergeTrees(base, own, sent, [{ tree: sent, wasThere }])).toEqual({ ok: true, tree: own });
       expect(mergeTrees(base, own, base, [{ tree: sent, wasThere: false }])).toEqual({ ok: true, tree: own });
-      // Others have gone on from it, and nothing was changed here since.
+      // Others have built on our upload, and nothing has changed locally since.
       const after = mergeTrees(base, sent, theirs, [{ tree: sent, wasThere: true }]);
       expect(after).toEqual({ ok: true, tree: theirs });
     }),
@@ -189,19 +198,20 @@ test("what was sent and has arrived is no change of the other side, and later ch
 });
 
 test.each<[string, boolean, readonly string[]]>([
-  ["others have changed it after it arrived", true, []],
-  ["others have changed the same file, and it never arrived", false, ["/a"]],
-])("sent once, and not touched since: %s", (_, wasThere, conflicts) => {
+  ["others changed it after our upload arrived", true, []],
+  ["others changed it and our upload never arrived", false, ["/a"]],
+])("merges a file that we uploaded earlier and have not changed since, when %s", (_, wasThere, conflicts) => {
   const [base, sent, theirs] = three([{ "/a": file(1) }, { "/a": file(2) }, { "/a": file(3) }]);
-  if (base === undefined || sent === undefined || theirs === undefined) throw new Error("three trees");
+  if (base === undefined || sent === undefined || theirs === undefined)
+    throw new Error("expected three trees");
   const merged = mergeTrees(base, sent, theirs, [{ tree: sent, wasThere }]);
   expect(merged).toEqual(conflicts.length > 0 ? { ok: false, conflicts } : { ok: true, tree: theirs });
 });
 
-test("of several that were sent, the one counts that the other side has", () => {
+test("uses whichever of several earlier uploads the remote side has as the merge base", () => {
   const [base, first, second, own] = three([1, 2, 3, 4].map((mark) => ({ "/a": file(mark) })));
   if (base === undefined || first === undefined || second === undefined || own === undefined)
-    throw new Error("four trees");
+    throw new Error("expected four trees");
   for (const theirs of [base, first, second])
     expect(
       mergeTrees(base, own, theirs, [

@@ -1,3 +1,4 @@
+/** Tests overlaying one index on another, and detecting entries that prevent a file from being placed at a path. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { addDirectory, addFile, addLink, build, createBuilder } from "../../../kernel/index/builder.ts";
@@ -8,10 +9,13 @@ import { entryOf, hashOfBlock, findFile, firstBlockOf } from "../../../kernel/in
 import type { ByteString } from "../../../kernel/text.ts";
 import { digestBytes } from "../../digest.ts";
 
-/** Path to size; a size below 0 is a link, and a path that ends with a slash an empty directory. */
+/** Maps each path to a file size. A negative size denotes a link, and a trailing slash an empty directory. */
 type Tree = Readonly<Record<string, number>>;
 
-/** In index order by an own, slow rule: files of a directory, then its sub-directories. */
+/**
+ * Builds an index, ordering entries independently of the code under test: a directory's files first, then its
+ * subdirectories.
+ */
 function indexOf(tree: Tree, mark: number) {
   const builder = createBuilder("blake2b/256", 32_768);
   const write = (prefix: string): void => {
@@ -43,7 +47,7 @@ const tree = fc.dictionary(
   fc.constantFrom(-1, 0, 1, 32_768, 40_000),
 );
 
-test("of two trees every path of either is there once, the upper one's where both have it, in index order", () => {
+test("contains each path of either tree once, in index order, and prefers the upper tree", () => {
   fc.assert(
     fc.property(tree, tree, (lower, upper) => {
       const both = overlay(indexOf(lower, 1), indexOf(upper, 2));
@@ -61,7 +65,7 @@ test("of two trees every path of either is there once, the upper one's where bot
         for (let block = firstBlockOf(both, entry); block < firstBlockOf(both, entry + 1); block++)
           expect(hashOfBlock(both, block)).toBe(`0${mark}`.repeat(32));
       }
-      // What is printed of it is an index by the strict parser.
+      // The printed result must pass the strict parser.
       const { text, image } = printIndex(both, digestBytes);
       expect(parseIndex(text, { image }, digestBytes)).toMatchObject({ ok: true });
     }),
@@ -69,7 +73,7 @@ test("of two trees every path of either is there once, the upper one's where bot
   );
 });
 
-test("a tree over itself, and over nothing, is itself", () => {
+test("leaves a tree unchanged when it is overlaid with itself or with an empty tree", () => {
   const index = indexOf({ "/a": 5, "/d/b": -1, "/d/e/c": 70_000 }, 1);
   expect(overlay(index, index)).toEqual(index);
   expect(overlay(indexOf({}, 1), index)).toEqual(index);
@@ -85,7 +89,7 @@ test.each([
   ["/d/link", "is_a_link"],
   ["/d/link/x", "not_a_directory"],
   ["/d/lin", null],
-])("a file at %s meets %s", (path, obstacle) => {
+])("finds the obstacle to placing a file at %s: %s", (path, obstacle) => {
   const index = indexOf({ "/a": 5, "/d/link": -1, "/d/e/c": 1 }, 1);
   expect(obstacleAt(index, path as ByteString)).toBe(obstacle);
 });

@@ -1,4 +1,4 @@
-/** An index that is parsed by its difference is what the strict parser makes of it, and is refused where that refuses it. */
+/** Tests that the incremental parser gives the same index as the strict parser, and rejects the same input. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { parseIndex } from "../../../kernel/index/parse.ts";
@@ -8,7 +8,7 @@ import { bytesOf, type ByteString } from "../../../kernel/text.ts";
 import { printIndex } from "../../print-index.ts";
 import { anyTree, indexOf } from "../trees.ts";
 
-/** All texts have this id: a body is judged by its lines alone. */
+/** A fake hash that gives every text the same ID, so that only its lines decide whether it is valid. */
 const digest = (): Uint8Array => new Uint8Array(32);
 const HASH = "ab".repeat(32);
 
@@ -24,7 +24,7 @@ function verified(text: Uint8Array): Verified {
   return { text, index: parsed.value };
 }
 
-/** Returns what the strict parser says. */
+/** Checks that both parsers agree on `lines`, and returns the strict parser's verdict. */
 function expectAgreement(old: readonly string[], lines: readonly string[], blockBytes?: number): string {
   const [before, text] = [verified(textOf(old, blockBytes)), textOf(lines, blockBytes)];
   const strict = parseIndex(text, ANY, digest);
@@ -42,10 +42,10 @@ const anyLines = anyTree.map((tree) =>
 const FOLDERS = ["/a", "/b", "/d2", "/d2/a", "/d2/e", "/d2/e/b", "/z", "/", ""];
 const FILES = ["  a f 0", "  d2 s x", "  e f 0", "  z f 0", `  b f 1 ${HASH}`, "  b f 1", "  .. f 0"];
 const anyLine = fc.constantFrom(...FOLDERS, ...FILES);
-/** Takes lines out at a place, and puts one in. */
+/** Generates an edit that removes up to two lines at a random position and may insert one. */
 const anySplice = fc.tuple(fc.nat(12), fc.nat(2), fc.array(anyLine, { maxLength: 1 }));
 
-test("any change of lines gives the same index and runs, or a refusal of both", () => {
+test("agrees with the strict parser after any edit of the lines", () => {
   const seen = new Set<string>();
   fc.assert(
     fc.property(anyLines, fc.array(anySplice, { maxLength: 3 }), (old, splices) => {
@@ -59,7 +59,7 @@ test("any change of lines gives the same index and runs, or a refusal of both", 
     expect(seen).toContain(code);
 });
 
-test("two indexes that have little in common agree too", () => {
+test("agrees with the strict parser when the two indexes have little in common", () => {
   fc.assert(
     fc.property(anyLines, anyLines, (old, lines) => void expectAgreement(old, lines)),
     { numRuns: 100, seed: 51 },
@@ -76,19 +76,19 @@ test.each([
   ],
   ["a file that has become a directory", "/|/a|  x f 0|/b", "/|/a|/a/x|/b", "fine"],
   [
-    "copied files behind their removed directory",
+    "copied files whose directory line was removed",
     "/|/a|  y f 0|/b|  x f 0",
     "/|/a|  y f 0|  x f 0",
     "index_order",
   ],
   ["a copied directory without its parent", "/|/a|/a/b|/a/c", "/|/a/b|/a/c", "index_order"],
-  ["a run that comes twice", "/|  a f 0|  b f 0", "/|  a f 0|  b f 0|  a f 0|  b f 0", "index_order"],
-  ["a last line of a run that comes twice", "/|/a|  a f 0", "/|/a|  a f 0|  a f 0", "index_duplicate"],
-])("%s", (_, old, lines, code) => {
+  ["a range that appears twice", "/|  a f 0|  b f 0", "/|  a f 0|  b f 0|  a f 0|  b f 0", "index_order"],
+  ["a repeated last line of a range", "/|/a|  a f 0", "/|/a|  a f 0|  a f 0", "index_duplicate"],
+])("agrees with the strict parser on %s", (_, old, lines, code) => {
   expect(expectAgreement(old.split("|"), lines.split("|"))).toBe(code);
 });
 
-test("bounds hold for copied and new lines together", () => {
+test("applies size limits to copied and new lines together", () => {
   const large = (name: string): string => `  ${name} f ${2 ** 52} ${HASH}`;
   const old = ["/", "  b f 0", large("c")];
   expect(expectAgreement(old, ["/", large("a"), ...old.slice(1)], 2 ** 52)).toBe("image_too_large");
@@ -97,7 +97,7 @@ test("bounds hold for copied and new lines together", () => {
   expect(expectAgreement(deep, [...deep, `  ${"f".repeat(60)} f 0`])).toBe("index_name_too_long");
 });
 
-test("a text with another id, or other blocks, is left to the strict parser", () => {
+test("defers to the strict parser when the image ID or the block size does not match", () => {
   const before = verified(textOf(["/"]));
   expect(parseAlike(before.text, ANY, () => new Uint8Array(32).fill(1), before)).toBeNull();
   expect(parseAlike(textOf(["/"], 4_096), ANY, digest, before)).toBeNull();

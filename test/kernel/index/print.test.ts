@@ -1,4 +1,4 @@
-/** Lines that are copied from an older text are those that would be printed. */
+/** Tests incremental printing, which copies unchanged lines from the text of the previous index. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { overlaid } from "../../../kernel/index/overlay.ts";
@@ -6,7 +6,7 @@ import { printUnsealed } from "../../../kernel/index/print.ts";
 import { equalRuns } from "../../../kernel/index/runs.ts";
 import { anyTree, indexOf } from "../trees.ts";
 
-test("an index is the same text with and without the one before", () => {
+test("prints the same text with and without reusing the previous index", () => {
   const leaf = { size: 40_000, mark: 9, executable: false };
   fc.assert(
     fc.property(anyTree, anyTree, (one, two) => {

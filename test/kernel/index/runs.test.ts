@@ -1,4 +1,4 @@
-/** Runs of equal entries, by a slow twin that compares path by path. */
+/** Tests the ranges of entries that two indexes have in common, against a reference that compares entry by entry. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import type { IndexBody } from "../../../kernel/index/builder.ts";
@@ -12,7 +12,7 @@ function linesOf(index: IndexBody): readonly string[] {
   );
 }
 
-test("runs have all equal entries and no others, and gaps have the rest", () => {
+test("puts exactly the unchanged entries in common ranges, and all others in gaps", () => {
   fc.assert(
     fc.property(anyTree, anyTree, fc.nat(5), (one, two, left) => {
       const [before, after] = [indexOf(one), indexOf(mixed(one, two, left))];
@@ -29,7 +29,7 @@ test("runs have all equal entries and no others, and gaps have the rest", () => 
   );
 });
 
-test("the entries below a directory come before a sibling whose name is longer", () => {
+test("orders a directory's contents before a sibling whose name extends the directory's name", () => {
   const file = { size: 1, mark: 1, executable: false };
   const runs = equalRuns(indexOf({ "/a/b/c": file, "/a-b/c": file }), indexOf({ "/a-b/c": file }));
   expect(runs).toEqual([
@@ -38,7 +38,7 @@ test("the entries below a directory come before a sibling whose name is longer",
   ]);
 });
 
-test("chained runs have the entries that all three indexes have", () => {
+test("composes ranges so that they cover the entries common to three indexes", () => {
   fc.assert(
     fc.property(anyTree, anyTree, anyTree, fc.nat(5), (one, two, three, left) => {
       const between = mixed(one, two, left);

@@ -1,4 +1,7 @@
-/** An index as its difference: it arrives as it is, in few bytes, and a false difference takes no memory. */
+/**
+ * Tests delta transfer of an index: the text is reconstructed exactly, the delta is small, and a malicious delta cannot
+ * exhaust memory.
+ */
 import { createHash } from "node:crypto";
 import fc from "fast-check";
 import { expect, test } from "vitest";
@@ -10,7 +13,9 @@ const linesOf = (count: number, rest: (at: number) => string): readonly string[]
 const textOf = (lines: readonly string[]): Buffer =>
   Buffer.from(`${lines.join("")}${hashOf(lines.length)}\n`);
 
-/** Bytes in both directions. */
+/**
+ * Transfers `after` to a receiver that has `before`, checks the result, and returns the bytes sent in both directions.
+ */
 function travel(before: Uint8Array, after: Uint8Array): number {
   const sums = sumsOfSections(before);
   const difference = differenceOf(after, sums);
@@ -19,11 +24,11 @@ function travel(before: Uint8Array, after: Uint8Array): number {
 }
 
 test.each([
-  ["files of their own", linesOf(20_000, (at) => `500 ${hashOf(at)}`)],
-  ["equal files", linesOf(20_000, () => `500 ${"ab".repeat(32)}`)],
+  ["distinct files", linesOf(20_000, (at) => `500 ${hashOf(at)}`)],
+  ["identical files", linesOf(20_000, () => `500 ${"ab".repeat(32)}`)],
   ["empty files", linesOf(100_000, () => "0")],
   ["blocks of one file", Array.from({ length: 20_000 }, (_, at) => ` ${hashOf(at)}`)],
-])("one change among %s takes a fortieth of the text", (_, lines) => {
+])("transfers less than a fortieth of the text for one change among %s", (_, lines) => {
   const before = textOf(lines);
   for (const [at, removed, ...added] of [
     [0, 0, "  new f 0\n"],
@@ -33,7 +38,7 @@ test.each([
     expect(travel(before, textOf(lines.toSpliced(at, removed, ...added)))).toBeLessThan(before.length / 40);
 });
 
-test("any text arrives as it is, also one that repeats the older one", () => {
+test("reconstructs any text exactly, including one that repeats the old text", () => {
   const parts = [...Array.from({ length: 6 }, (_, at) => hashOf(at).repeat(at + 1)), "\n", "0".repeat(700)];
   const anyText = fc
     .array(fc.constantFrom(...parts), { maxLength: 40, size: "max" })
@@ -53,18 +58,18 @@ const TEXT = textOf(linesOf(1_000, (at) => `1 ${hashOf(at)}`));
 const words = (...all: readonly number[]): Uint8Array => new Uint8Array(Uint32Array.from(all).buffer);
 
 test.each([
-  ["half a step", words(0)],
-  ["bytes behind the older text", words(TEXT.length - 1, 2)],
+  ["a truncated instruction", words(0)],
+  ["a copy past the end of the old text", words(TEXT.length - 1, 2)],
   ["an offset that wraps around", words(0xfffffffe, 4)],
-  ["new bytes that do not follow", words(0xffffffff, 5, 0)],
-  ["gigabytes of new bytes", words(0xffffffff, 0xffffffff)],
-  ["the older text again and again", words(0, TEXT.length, 0, TEXT.length)],
-  ["more steps than a text has sections", new Uint8Array(8 * TEXT.length)],
-])("a difference with %s is refused", (_, difference) => {
+  ["missing literal bytes", words(0xffffffff, 5, 0)],
+  ["a literal length of gigabytes", words(0xffffffff, 0xffffffff)],
+  ["repeated copies of the whole old text", words(0, TEXT.length, 0, TEXT.length)],
+  ["more instructions than the text has sections", new Uint8Array(8 * TEXT.length)],
+])("rejects a delta with %s", (_, difference) => {
   expect(applyDifference(TEXT, difference)).toBeNull();
 });
 
-test("sums that are none, or of far too short sections, get the whole text", () => {
+test("falls back to the full text when the checksums are malformed or their section size is invalid", () => {
   const sums = sumsOfSections(TEXT);
   expect(differenceOf(TEXT, sums)).toHaveLength(8 + 8 + 65);
   for (const wrong of [

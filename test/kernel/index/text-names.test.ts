@@ -1,3 +1,4 @@
+/** Tests the search for non-empty files whose paths are not valid UTF-8. */
 import { expect, test } from "vitest";
 import { addDirectory, addFile, addLink, build, createBuilder } from "../../../kernel/index/builder.ts";
 import { fileWithoutText } from "../../../kernel/index/text-names.ts";
@@ -6,7 +7,7 @@ import type { ByteString } from "../../../kernel/text.ts";
 const bytes = (text: string) => Buffer.from(text, "utf8").toString("latin1") as ByteString;
 const LATIN = "J\xfcrgen" as ByteString;
 
-/** One directory with one entry in it. */
+/** Builds an index with one directory that holds a file of `size` bytes, or a link if `size` is null. */
 function indexOf(directory: ByteString, name: ByteString, size: number | null) {
   const builder = createBuilder("blake2b/256", 32_768);
   addDirectory(builder, "/" as ByteString);
@@ -17,12 +18,12 @@ function indexOf(directory: ByteString, name: ByteString, size: number | null) {
 }
 
 test.each([
-  ["a plain name", bytes("a"), bytes("b"), 1, null],
+  ["an ASCII name", bytes("a"), bytes("b"), 1, null],
   ["a name in UTF-8", bytes("städte"), bytes("Jürgen"), 1, null],
   ["a name in Latin-1", bytes("a"), LATIN, 1, "/a/J\xfcrgen"],
-  ["a file below such a name", LATIN, bytes("b"), 1, "/J\xfcrgen/b"],
-  ["an empty file, which has no block", bytes("a"), LATIN, 0, null],
-  ["a link", bytes("a"), LATIN, null, null],
-])("%s", (_, directory, name, size, expected) => {
+  ["a file in a Latin-1 directory", LATIN, bytes("b"), 1, "/J\xfcrgen/b"],
+  ["an empty Latin-1 file, which has no blocks", bytes("a"), LATIN, 0, null],
+  ["a Latin-1 link", bytes("a"), LATIN, null, null],
+])("checks for a non-UTF-8 path in an index with %s", (_, directory, name, size, expected) => {
   expect(fileWithoutText(indexOf(directory, name, size))).toBe(expected);
 });

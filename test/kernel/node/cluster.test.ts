@@ -1,3 +1,6 @@
+/**
+ * Runs small simulated clusters end to end: replication, recovery of a lost image, and conflicts with existing files.
+ */
 import { FEATURES } from "../../../kernel/features/feature.ts";
 import { expect, test } from "vitest";
 import type { Address } from "../../../kernel/ids.ts";
@@ -107,7 +110,7 @@ function addClient(world: World, name: string, to: readonly string[], content = 
 
 const shown = (host: Host): readonly string[] => [...host.disk.tree(IMAGES).keys()];
 
-/** Three servers that have the upload of a client. */
+/** Starts three servers and uploads one image to them. */
 function uploaded(observer: Observer = {}): { world: World; nodes: readonly Host[] } {
   const world = createWorld({ seed: "one", observer });
   const nodes = NAMES.map((name) => addNode(world, name, NAMES));
@@ -119,7 +122,7 @@ function uploaded(observer: Observer = {}): { world: World; nodes: readonly Host
   return { world, nodes };
 }
 
-test("a directory reaches three servers and a fourth that joins late, which no server lists", () => {
+test("replicates an upload to three servers and to a late joiner that none of them lists", () => {
   const reports: Report[] = [];
   const { world, nodes } = uploaded({ reported: (_, report) => reports.push(report) });
   expect(reports.at(-1)).toMatchObject({ type: "finished", ok: true });
@@ -130,7 +133,7 @@ test("a directory reaches three servers and a fourth that joins late, which no s
   expect(shown(late)).toEqual(UPLOADED);
 });
 
-test("an image that its disk has lost is fetched again after a start", () => {
+test("downloads an image again after a restart if it has vanished from disk", () => {
   const marks: string[] = [];
   const { world, nodes } = uploaded({ traced: (host, mark) => marks.push(`${host.name} ${mark}`) });
   const [, n2] = nodes;
@@ -149,7 +152,7 @@ test("an image that its disk has lost is fetched again after a start", () => {
   expect(shown(n2!)).toEqual(UPLOADED);
 });
 
-test("also when the disk refuses the promise at first", () => {
+test("downloads a vanished image again even if the first write of the upload record fails", () => {
   const { world, nodes } = uploaded();
   const [, n2] = nodes;
   n2?.crash("kept");
@@ -172,13 +175,13 @@ test("also when the disk refuses the promise at first", () => {
   expect(shown(n2!)).toEqual(UPLOADED);
 });
 
-/** What another program has put at a path, or what a server had there that has lost its database. */
+/** A directory that the server has no record of, because another application created it or the database was lost. */
 const MINE: Content = new Map([
   ["current", { kind: "directory" }],
   ["current/mine", { kind: "file", bytes: new Uint8Array(5), executable: false }],
 ]);
 
-test("a directory of which nothing is known gives way to what peers have, and is kept aside", () => {
+test("moves an unknown directory aside and replaces it with the peers' image", () => {
   const { world } = uploaded({});
   const late = addNode(world, "n4", ["n1", "n2", "n3", "n4"]);
   plantTree(late.disk, IMAGES, MINE);
@@ -189,7 +192,7 @@ test("a directory of which nothing is known gives way to what peers have, and is
   expect([mine, ...rest]).toEqual([`${aside}/mine`, ...UPLOADED]);
 });
 
-test("where images stay, it stays, and is tried more and more seldom", () => {
+test("leaves an unknown directory in place in an append-only directory, and retries with backoff", () => {
   const marks: string[] = [];
   const { world } = uploaded({ traced: (host, mark) => marks.push(`${host.name} ${mark}`) });
   const late = addNode(world, "n4", ["n1", "n2", "n3", "n4"], true);
@@ -202,7 +205,7 @@ test("where images stay, it stays, and is tried more and more seldom", () => {
   expect(shown(late)).toEqual(["current", "current/mine"]);
 });
 
-test("BI19 BF10 what one disk cannot hold under its names is refused there, soon and not again and again; the others have it", () => {
+test("aborts once, without retrying, on a server whose case-insensitive disk cannot store the image, while others commit it", () => {
   const [marks, reports]: [string[], Report[]] = [[], []];
   const observer: Observer = {
     traced: (host, mark) => marks.push(`${host.name} ${mark}`),

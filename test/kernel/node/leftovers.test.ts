@@ -1,4 +1,7 @@
-/** What no effect and no page shows: a server keeps nothing in memory of things that have gone. */
+/**
+ * Checks internal state that no effect or status page reveals: a server must free the state of everything that has
+ * ended.
+ */
 import { expect, test } from "vitest";
 import { rareAt } from "../../../kernel/catalog/rare.ts";
 import { type NodeState, wakeAt } from "../../../kernel/node.ts";
@@ -16,46 +19,61 @@ const LOST = "has a null published=E@0; start";
 const EARLY = 'start; connect c1 offer="many-blocks, follow"; upload a A@0';
 
 const HELD = {
-  "the report of a check": ({ hooks }) => hooks.reports.size,
-  "a command": ({ hooks }) => hooks.running.size,
-  damage: ({ scrub }) => scrub.damaged.size,
-  "the index of a reading": ({ scrub }) => Number(scrub.current !== null),
-  "a removal": ({ retention }) => retention.running.size,
-  "a floor": ({ catalog }) => Number(rareAt(catalog.rare, pathOf("a")).published !== null),
+  "a check hook's report": ({ hooks }) => hooks.reports.size,
+  "a running hook": ({ hooks }) => hooks.running.size,
+  "a damage record": ({ scrub }) => scrub.damaged.size,
+  "a scrub's index": ({ scrub }) => Number(scrub.current !== null),
+  "a running removal": ({ retention }) => retention.running.size,
+  "a high-water mark": ({ catalog }) => Number(rareAt(catalog.rare, pathOf("a")).published !== null),
   "an early download": ({ downloads }) => downloads.early.size,
-  "the index of a client": ({ downloads }) => downloads.sentIndexes.size,
-  "an avoided image": ({ downloads }) => downloads.avoided.size,
-  "a wanted configuration": ({ directories }) => Number(directories.wanted !== null),
+  "an index pushed by a client": ({ downloads }) => downloads.sentIndexes.size,
+  "a retry backoff": ({ downloads }) => downloads.avoided.size,
+  "a pending configuration": ({ directories }) => Number(directories.wanted !== null),
 } satisfies Record<string, (node: NodeState) => number>;
 
 test.each<readonly [keyof typeof HELD, when: string, before: string, after: string]>([
-  ["the report of a check", "its image is removed", CHECKED, `${CLEAN}; done remove`],
-  ["a command", "it ends with its directory", AFTER, "config; fail run_hook failed; config site"],
-  ["damage", "it is mended", DAMAGED, `${STORE} commit`],
-  ["damage", "its directory goes", UNMENDED, "config"],
-  ["damage", "its image is removed", UNMENDED, `${CLEAN}; done remove`],
-  ["damage", "another image comes", UNMENDED, "put a B@1"],
-  ["the index of a reading", "all is read", `${READS}; done scrub_shape`, "wait 1s; done scrub_blocks"],
-  ["a removal", "its directory goes", `${READS}; ${CLEAN}; fail remove removal_begun`, "config; wait 9s"],
-  ["a floor", "its version is back", LOST, "put a E@0"],
-  ["a floor", "a newer image comes", LOST, "put a F@1"],
-  ["a floor", "the state says as much", LOST, "has a E@0 published=E@0; start"],
-  ["a floor", "a removal says as much", LOST, "has a null published=E@0 floor=E@0{removing=false}; start"],
-  ["an early download", "its record fails", EARLY, "fail put_promise no_space"],
+  ["a check hook's report", "its image is removed", CHECKED, `${CLEAN}; done remove`],
   [
-    "the index of a client",
+    "a running hook",
+    "it ends after its directory was unconfigured",
+    AFTER,
+    "config; fail run_hook failed; config site",
+  ],
+  ["a damage record", "the image is repaired", DAMAGED, `${STORE} commit`],
+  ["a damage record", "its directory is unconfigured", UNMENDED, "config"],
+  ["a damage record", "its image is removed", UNMENDED, `${CLEAN}; done remove`],
+  ["a damage record", "another image is committed", UNMENDED, "put a B@1"],
+  ["a scrub's index", "the scrub finishes", `${READS}; done scrub_shape`, "wait 1s; done scrub_blocks"],
+  [
+    "a running removal",
+    "its directory is unconfigured",
+    `${READS}; ${CLEAN}; fail remove removal_begun`,
+    "config; wait 9s",
+  ],
+  ["a high-water mark", "its version is restored", LOST, "put a E@0"],
+  ["a high-water mark", "a newer image is committed", LOST, "put a F@1"],
+  ["a high-water mark", "the state file implies it", LOST, "has a E@0 published=E@0; start"],
+  [
+    "a high-water mark",
+    "a tombstone implies it",
+    LOST,
+    "has a null published=E@0 floor=E@0{removing=false}; start",
+  ],
+  ["an early download", "writing its upload record fails", EARLY, "fail put_promise no_space"],
+  [
+    "an index pushed by a client",
     "it is used",
     `${EARLY} verify=false; send c1 Index image=A`,
     "done verify; fail load_index index_missing",
   ],
   [
-    "an avoided image",
-    "an hour is over",
+    "a retry backoff",
+    "an hour has passed",
     `${EARLY}; done put_promise load_index; fail prepare_stage index_conflict`,
     "skip 1h; wait 2s",
   ],
-  ["a wanted configuration", "it is served", "start; config other site", "done adopt"],
-])("%s is forgotten when %s", (what, _, before, after) => {
+  ["a pending configuration", "it takes effect", "start; config other site", "done adopt"],
+])("frees %s when %s", (what, _, before, after) => {
   const story = player();
   const heldAfter = (commands: string): number => {
     story.run(commands);
@@ -64,12 +82,12 @@ test.each<readonly [keyof typeof HELD, when: string, before: string, after: stri
   expect([heldAfter(before), heldAfter(after)]).toEqual([1, 0]);
 });
 
-test("no damage is noted of an image that an upload replaces while it is read", () => {
+test("records no damage for an image that an upload replaces during its scrub", () => {
   const { node } = player(`${READS}; upload a B@1; done put_promise scrub_shape wrong=differs`).scene.rig;
   expect(node.scrub.damaged.size).toBe(0);
 });
 
-test("a start has no alarm while its disk looks at a directory", () => {
+test("sets no timer while start-up is waiting for a directory scan", () => {
   expect(wakeAt(player("begin one site; done recover adopt unread=true").scene.rig.node)).toBeGreaterThan(
     1e9,
   );

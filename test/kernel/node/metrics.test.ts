@@ -1,4 +1,4 @@
-/** What `/metrics`, `/livez` and `/readyz` say of one server. */
+/** Tests the `/metrics`, `/livez` and `/readyz` endpoints of one server. */
 import { expect, test } from "vitest";
 import { healthOf, type Metric, metricsOf, printMetrics, statusPage } from "../../../kernel/status.ts";
 import { createRig, imageOf, indexOf, type Rig, stageLacking, WALL } from "../rig.ts";
@@ -8,7 +8,7 @@ function valueOf({ node }: Rig, name: string, label?: string): number | undefine
   return samples?.find(({ labels }) => label === undefined || Object.values(labels).includes(label))?.value;
 }
 
-test("an upload is counted while it arrives, and then as an image with the time of its signature", () => {
+test("counts an upload in progress as a download, not as an image", () => {
   const rig = createRig({ keys: ["other", "site"] });
   rig.start();
   expect(valueOf(rig, "ciruela_last_change_timestamp_seconds", "/site")).toBe(0);
@@ -24,7 +24,7 @@ test("an upload is counted while it arrives, and then as an image with the time 
   expect(valueOf(rig, "ciruela_last_change_timestamp_seconds", "/site")).toBe(0);
 });
 
-test("the change of a directory is the time of its newest image, in seconds", () => {
+test("reports a directory's last change as the timestamp of its newest image, in seconds", () => {
   const rig = createRig({ keys: ["other", "site"] });
   rig.start();
   rig.open(2);
@@ -39,7 +39,7 @@ test("the change of a directory is the time of its newest image, in seconds", ()
   expect(valueOf(rig, "ciruela_last_change_timestamp_seconds", "/other")).toBe(0);
 });
 
-test("bytes count from the start of the process, also where earlier runs have moved some", () => {
+test("counts transferred bytes from the start of the process, excluding totals from earlier runs", () => {
   const rig = createRig();
   const amount = (bytes: number) => ({ bytes, blocks: 1 });
   const none = amount(0);
@@ -50,7 +50,7 @@ test("bytes count from the start of the process, also where earlier runs have mo
   expect(valueOf(rig, "ciruela_fetched_bytes_total")).toBe(200);
 });
 
-test("problems are counted by kind, and a kind without one is there with 0", () => {
+test("counts problems by kind, and exports 0 for kinds that have none", () => {
   const rig = createRig();
   rig.start();
   rig.node.problems.list.set("space in /srv", "little");
@@ -64,7 +64,7 @@ test("problems are counted by kind, and a kind without one is there with 0", () 
   for (const { labels } of kinds) expect(labels["kind"]).toMatch(/^[a-z]+(_[a-z]+)*$/);
 });
 
-test("a server is ready from the end of its start until it is to stop, and alive unless it has failed", () => {
+test("reports ready between start-up and shutdown, and live unless the server has failed", () => {
   const rig = createRig();
   expect(healthOf(rig.node, "/readyz")).toMatchObject({
     ok: false,
@@ -84,7 +84,7 @@ test("a server is ready from the end of its start until it is to stop, and alive
   expect(healthOf(rig.node, "/status/")).toBeNull();
 });
 
-test("values of labels are escaped, and a metric without a sample keeps its description", () => {
+test("escapes label values, and prints HELP and TYPE for a metric without samples", () => {
   const metric: Metric = {
     name: "a_total",
     type: "counter",

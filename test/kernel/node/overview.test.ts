@@ -1,3 +1,4 @@
+/** Tests the summary that a server provides to the dashboard. */
 import { expect, test } from "vitest";
 import { overviewOf, pathsAfter } from "../../../kernel/overview.ts";
 import { problem } from "../../../kernel/problems/state.ts";
@@ -16,7 +17,7 @@ import {
 
 const AT = new Date(WALL).toISOString();
 
-test("an overview has the versions of the requested paths, and the running downloads", () => {
+test("includes the versions of the requested paths and the running downloads", () => {
   const rig = createRig();
   rig.start([found(pathOf("a"), stateOf(imageOf(1), WALL))]);
   rig.open(2);
@@ -37,7 +38,7 @@ test("an overview has the versions of the requested paths, and the running downl
   });
 });
 
-test("an overview has the security mode and the rounded free space of the base directory's disk", () => {
+test("includes the security mode and the rounded free space of the base directory's disk", () => {
   const rig = createRig();
   rig.start();
   const [{ root } = { root: null }] = rig.node.config.directories;
@@ -49,7 +50,7 @@ test("an overview has the security mode and the rounded free space of the base d
   expect(overviewOf(rig.node, [])).toMatchObject({ mode: "open", free_bytes: 1.23e12 });
 });
 
-test("all paths come in pieces, each once, whatever their directories are called", () => {
+test("paginates through all paths exactly once, whatever their directories are named", () => {
   const names = ["a/b", "a/b c", "a/a", "a b/c", "a-b/c", "b/c", "ü/a"];
   const rig = createRig({ settings: { numLevels: 2 } });
   rig.start(names.map((name, at) => found(pathOf(name), stateOf(imageOf(at + 1), WALL))));
@@ -60,7 +61,7 @@ test("all paths come in pieces, each once, whatever their directories are called
   expect(pathsAfter(rig.node, "/site/b/c")).toMatchObject({ "/site/ü/a": { timestamp: AT } });
 });
 
-test("a problem says since when it lasts, also after its text has changed", () => {
+test("keeps a problem's start time when its message changes", () => {
   const rig = createRig({ peers: 0 });
   rig.start();
   rig.feed({ kind: "files_kept", files: "peers", why: "peers.txt:1: wrong" });
@@ -71,7 +72,7 @@ test("a problem says since when it lasts, also after its text has changed", () =
   expect(overviewOf(rig.node, [])).toMatchObject({ problems });
 });
 
-test("a hundred silent peers do not push their cause out of an overview", () => {
+test("still shows the network problem when a hundred silent peers exceed the problem limit", () => {
   const rig = createRig();
   rig.start();
   for (let at = 0; at < 100; at++) problem(rig.node, `peer 10.0.1.${at}:1`, "does not answer");
@@ -80,7 +81,7 @@ test("a hundred silent peers do not push their cause out of an overview", () => 
   expect([problems.length, problems[0]?.about]).toEqual([50, "network"]);
 });
 
-test("an overview has the listed addresses at which the server has found itself", () => {
+test("includes the listed addresses that the server has identified as its own", () => {
   const rig = createRig();
   rig.start();
   expect(overviewOf(rig.node, [])).toMatchObject({ addresses: [] });

@@ -1,3 +1,4 @@
+/** Tests status page routing, RFC 3339 timestamps, and the parser for another server's `/base-dirs/` page. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { BASES_MAX } from "../../../kernel/catalog/catalog.ts";
@@ -25,7 +26,7 @@ const config = {
   limits: DEFAULT_LIMITS,
 };
 
-test("times are written as any other program writes them, and years beyond 9999 do no harm", () => {
+test("formats timestamps as Date.toISOString does, and tolerates years beyond 9999", () => {
   fc.assert(
     fc.property(fc.integer({ min: 0, max: 253_402_300_799_999 }), (ms) => {
       expect(rfc3339(ms)).toBe(new Date(ms).toISOString());
@@ -46,11 +47,11 @@ test.each([
   ["2018-10-01 12:34:56Z", null],
   ["12018-10-01T12:34:56Z", null],
   ["", null],
-])("the time %j of other programs is %j", (text, ms) => {
+])("parses the timestamp %j as %j", (text, ms) => {
   expect(parseRfc3339(text)).toBe(ms);
 });
 
-test("a page is found by its exact path alone", () => {
+test("serves a status page only at its exact path", () => {
   const node = createNode(config, "seed", now);
   for (const path of [
     "/status/",
@@ -70,7 +71,7 @@ test("a page is found by its exact path alone", () => {
   }
 });
 
-test("an image counts when it is here, not while it comes", () => {
+test("counts an image only once it is committed", () => {
   const rig = createRig();
   rig.start();
   rig.open(2);
@@ -83,7 +84,7 @@ test("an image counts when it is here, not while it comes", () => {
   expect(statusPage(rig.node, "/status/")).toMatchObject({ images: 1, downloads: 0 });
 });
 
-test("the page of as many base directories as a server may have is read whole", () => {
+test("parses a base directory page with the maximum number of entries", () => {
   const hash = "ab".repeat(32);
   const members = Array.from({ length: BASES_MAX }, (_, at) => [
     `/deep/${at % 5 === 0 ? '{"}\\u00e9\\' : "customer"} ${"n".repeat(190)}${at}`,
@@ -95,7 +96,7 @@ test("the page of as many base directories as a server may have is read whole", 
 });
 
 test.each(["[{},", '{"', '{"\\"', "{ ", '{"a":{"hash":"', '{"/a":{},'])(
-  "forty megabytes of %s are given up at once",
+  "quickly rejects a page of 40 MB of repeated %s",
   (text) => {
     const start = process.cpuUsage();
     expect(parseBaseDirsPage(Buffer.alloc(BASES_PAGE_BYTES_MAX, text))).toEqual([]);
@@ -103,7 +104,7 @@ test.each(["[{},", '{"', '{"\\"', "{ ", '{"a":{"hash":"', '{"/a":{},'])(
   },
 );
 
-test("a page of base directories from outside is read as far as it is one", () => {
+test("keeps the valid entries of an untrusted base directory page and ignores the rest", () => {
   const page = (value: unknown) => parseBaseDirsPage(Buffer.from(JSON.stringify(value)));
   const hash = "ab".repeat(32);
   expect(

@@ -1,6 +1,8 @@
 /**
- * Anything in any order: frames and datagrams whole, wrong and broken, answers of the disk good and bad, connections
- * that come and go, time that jumps. No event may throw, and when all peers and clients have gone nothing of theirs is left.
+ * Fuzzes one node with random events in random order: valid, unexpected and corrupted frames and datagrams, disk
+ * successes and failures, connections that open and close, and time jumps.
+ *
+ * No event may throw, and no per-connection state may remain once all peers and clients have disconnected.
  */
 import fc from "fast-check";
 import { expect, test } from "vitest";
@@ -33,7 +35,7 @@ import {
 } from "../rig.ts";
 
 const RUNS = Number(process.env["FUZZ_RUNS"] ?? 25);
-/** Seeds that have found something. */
+/** Seeds that once found a bug. */
 const FAILED_ONCE = [316656922];
 const STEPS = 400;
 const BLOCKS = 40;
@@ -119,7 +121,7 @@ class World {
     return this.many(() => new Uint8Array(64).fill(below(this.prng, 4)));
   }
 
-  /** Notes what the node wants, so that it can be answered later. */
+  /** Records the node's outstanding requests, so that the fuzzer can complete them later. */
   take(effects: readonly Effect[]): void {
     for (const effect of effects) {
       if (effect.kind === "dial") this.dials.push(effect.conn);
@@ -140,7 +142,7 @@ class World {
   frame(conn: number, message: Message): void {
     this.raw(conn, encodeFrame(message));
   }
-  /** One in six frames is broken. */
+  /** Delivers a frame, corrupting it with a probability of one in six. */
   raw(conn: number, bytes: Uint8Array): void {
     this.take(this.rig.feed({ kind: "frame", conn: conn as ConnId, bytes: this.broken(bytes) }));
   }
@@ -417,7 +419,7 @@ class World {
     }
   }
 
-  /** All peers and clients go, and everything is answered. */
+  /** Disconnects all peers and clients, and completes every outstanding operation. */
   end(): void {
     for (let round = 0; round < 20; round++) {
       for (const conn of this.conns) this.closing(conn);
@@ -434,7 +436,7 @@ class World {
   }
 }
 
-/** What runs at each path, as the catalog says. */
+/** Returns the operation in progress at each path, according to the catalog. */
 function worksKnown({ catalog }: NodeState): ReadonlyMap<string, Work> {
   const all = [...catalog.bases].flatMap(([base, { entries }]) =>
     Array.from(entries, ([name, { work }]) => [`${base}/${name}`, work] as const),
@@ -442,7 +444,7 @@ function worksKnown({ catalog }: NodeState): ReadonlyMap<string, Work> {
   return new Map(all.filter(([, work]) => work !== "none"));
 }
 
-/** The same from the downloads and removals themselves. */
+/** Returns the operation in progress at each path, according to the running downloads and removals. */
 function worksRunning({ downloads, retention, catalog }: NodeState): ReadonlyMap<string, Work> {
   const works = { running: "committing", failed: "unsure" } as const;
   const fetched = Array.from(downloads.running.values(), (each): [string, Work] => {
@@ -455,7 +457,7 @@ function worksRunning({ downloads, retention, catalog }: NodeState): ReadonlyMap
   return new Map([...fetched, ...removed]);
 }
 
-test("any events in any order: nothing throws, and what others left behind ends with them", () => {
+test("never throws on random events, and frees all connection state after peers and clients disconnect", () => {
   let effects = 0;
   fc.assert(
     fc.property(fc.nat(), (seed) => {
@@ -484,5 +486,5 @@ test("any events in any order: nothing throws, and what others left behind ends 
     }),
     { numRuns: RUNS, examples: FAILED_ONCE.map((seed) => [seed]) },
   );
-  expect(effects).toBeGreaterThan(RUNS * 100); // it did run
+  expect(effects).toBeGreaterThan(RUNS * 100); // Guards against a vacuous run.
 }, 60_000);

@@ -1,4 +1,4 @@
-/** When files were changed: to which clients a server tells it, and of which version. */
+/** Tests `GetTimes`, which returns the modification times of the files of a committed version. */
 import { expect, test } from "vitest";
 import type { Effect } from "../../../kernel/effect.ts";
 import type { Request } from "../../../kernel/wire/message.ts";
@@ -17,7 +17,7 @@ function serving(): Rig {
   return rig;
 }
 
-test("the times of a version that is there come from the disk, and the answer counts as one with much", () => {
+test("reads the modification times of a committed version from disk, and charges the response to flow control", () => {
   const rig = serving();
   expect(answers(rig.request(2, 1, QUESTION))).toEqual([]);
   expect(rig.pending.at(-1)?.request).toMatchObject({ kind: "list_times", image: IMAGE, from: 7 });
@@ -28,7 +28,7 @@ test("the times of a version that is there come from the disk, and the answer co
   expect(rig.node.serving.credit.strangers).toBe(0);
 });
 
-test("none are told of another version, of a path without one, or of files that are not as they should be", () => {
+test("returns no times for another version, a path without an image, or a tree that cannot be read", () => {
   const rig = serving();
   const none = { type: "GetTimes", data: null };
   const others = [{ image: imageOf(2) }, { path: pathOf("b") }, { path: "/other/a" }, { path: "/site" }];
@@ -38,7 +38,7 @@ test("none are told of another version, of a path without one, or of files that 
   expect(answers(rig.disk("list_times", { ok: false, code: "missing", detail: "" }))).toEqual([none]);
 });
 
-test("what was read while another version took the place is not told", () => {
+test("returns no times if the version is replaced while they are being read", () => {
   const rig = serving();
   rig.request(2, 1, QUESTION);
   rig.upload(2, 2, "a", imageOf(2), WALL + 1);

@@ -1,6 +1,6 @@
-// Volumes that are mounted inside the trees of an image.
+// Detection of volumes that are mounted inside an image's tree.
 
-# a mount in an image is a problem until it is unmounted; one beside the images is none
+# reports a mount inside an image until it is unmounted, and ignores mounts outside images
 has a A@0; start; watch problems=what; space mounts=["/a/photos" "/lost+found" "/other/x"]; space
 ----
   problem: mount in /site/a: a volume is mounted at /srv/site/a/photos; the server does not touch its files, but the mount stays with the old version after the next deployment: unmount it, mount it outside the path, and deploy a symbolic link to it
@@ -12,13 +12,13 @@ fail scrub_shape other_device "open_directory: mount point"
 ----
   problem: mount in /site/a
 
-# a mount is reported in a displaced foreign directory, and in a tree that is being deleted
+# reports mounts inside a displaced foreign directory and inside a tree that is being deleted
 start; watch problems; space mounts=["/.tmp.foreign.b.1f/photos" "/.tmp.old.c.1f/photos"]
 ----
   problem: mount in /site/b
   problem: mount in /site/c
 
-# the mount table is read again when a tree of an image with a mount is replaced or deleted
+# rereads the mount table when a tree of an image that contains a mount is replaced or deleted
 start oldTreeGraceMs=2s; put a A@10; put b A@10; skip 5s; space mounts=["/a/photos"]; watch measure_space
 put b B@20; put a B@20
 ----

@@ -1,11 +1,14 @@
-/** The list of problems has a bound, and thousands of one kind hide none of another. */
+/** Tests that the problem list is bounded, and that thousands of problems of one kind cannot hide those of another. */
 import { expect, test } from "vitest";
 import type { About } from "../../../kernel/about.ts";
 import { problem } from "../../../kernel/problems/state.ts";
 import { createRig, found, imageOf, keepList, pathOf, stateOf, WALL } from "../rig.ts";
 import { player } from "../story/play.ts";
 
-/** A server with the database of an old backup: more images than the list takes are older than what was published. */
+/**
+ * Returns a server with a full problem list. As after restoring an old backup, 1,200 of its images are older than their
+ * high-water marks.
+ */
 function full() {
   const rig = createRig({ settings: { autoClean: true, keepListFile: "/etc/keep" } });
   const published = { image: imageOf(5_000), timestamp: WALL + 5 };
@@ -22,14 +25,14 @@ function full() {
   return { rig, lines };
 }
 
-test("a full list takes a problem of the server or of a directory, which is told once", () => {
+test("accepts a server or directory problem when the list is full, and logs it once", () => {
   const { rig, lines } = full();
   rig.feed(keepList(null));
   for (let minute = 0; minute < 60; minute++) rig.wait(60_000);
   expect([rig.node.problems.list.has("keep list of site"), lines("keep")]).toEqual([true, 1]);
 });
 
-test("in a full list a problem has the text that is true now", () => {
+test("updates a problem's message when the list is full", () => {
   const { rig } = full();
   for (const why of ["peers.txt:1: wrong", "peers.txt:9: wrong"]) {
     rig.feed({ kind: "files_kept", files: "peers", why });
@@ -37,7 +40,7 @@ test("in a full list a problem has the text that is true now", () => {
   }
 });
 
-test("problems of one kind keep out no others; what has no place does not fill the log", () => {
+test("drops excess problems of one kind without logging them, and still accepts other kinds", () => {
   const { rig, lines } = full();
   const older = "start: /site/one-more";
   const again = (about: About, what: string) => {
@@ -50,18 +53,19 @@ test("problems of one kind keep out no others; what has no place does not fill t
   expect([rig.node.problems.list.has("damage of /site/v1"), lines("lost blocks")]).toEqual([true, 1]);
 });
 
-test("a start that finds a hundred thousand problems is not held up by them", () => {
+test("handles 100,000 start-up problems quickly", () => {
   const { rig } = full();
   const start = process.cpuUsage();
   for (let at = 0; at < 100_000; at++) problem(rig.node, `start: /site/more-${at}`, "older");
-  expect(process.cpuUsage(start).user / 1_000).toBeLessThan(3_000); // counted one by one they take many seconds
+  // Recounting the list for each problem would take many seconds.
+  expect(process.cpuUsage(start).user / 1_000).toBeLessThan(3_000);
 });
 
 test.each([
-  ["another number", (at: number) => `${at} of 900 images are away for ${at}s (${at}.5 MiB)`, 1],
-  ["the same two texts in turn", (at: number) => (at % 2 === 0 ? "no_space" : "io"), 2],
-  ["another text each time", (at: number) => `file${at}: io`, 8],
-])("while a problem lasts, %s does not fill the log", (_, textAt, lines) => {
+  ["changes only in its numbers", (at: number) => `${at} of 900 images are away for ${at}s (${at}.5 MiB)`, 1],
+  ["alternates between two texts", (at: number) => (at % 2 === 0 ? "no_space" : "io"), 2],
+  ["is different each time", (at: number) => `file${at}: io`, 8],
+])("does not flood the log when an ongoing problem's message %s", (_, textAt, lines) => {
   const story = player("start; watch log:problem log:problem_over");
   for (let at = 0; at < 50; at++) {
     problem(story.scene.rig.node, "download /site/a", textAt(at));

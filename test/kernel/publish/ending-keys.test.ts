@@ -1,4 +1,7 @@
-/** Keys that end: what clients may do with them, and what other servers have of them. */
+/**
+ * Tests when expiring and retired upload keys are accepted, for uploads from clients and for versions replicated from
+ * peers.
+ */
 import { expect, test } from "vitest";
 import { directoryConfig, type EndingKey } from "../../../kernel/config.ts";
 import type { Address, ConnId, MonoMs, UnixMs } from "../../../kernel/ids.ts";
@@ -33,15 +36,22 @@ function counts(more: Partial<EndingKey>, origin: Origin, timestamp: number, wal
 }
 
 test.each<readonly [string, boolean, Partial<EndingKey>, Origin, number, number]>([
-  ["a client before its date", true, {}, CLIENT, UNTIL, UNTIL],
-  ["a client after its date, with a signature dated back", false, {}, CLIENT, UNTIL, UNTIL + 1],
-  ["a client that dates ahead", false, {}, CLIENT, UNTIL + 1, UNTIL],
-  ["a client with a retired key, whatever its date", false, { uploads: false }, CLIENT, 1, 1],
-  ["a peer, of what was signed before", true, {}, PEER, UNTIL, UNTIL * 2],
-  ["a peer, of what was signed later", false, {}, PEER, UNTIL + 1, UNTIL * 2],
-  ["a peer, with a retired key", true, { uploads: false }, PEER, UNTIL, UNTIL * 2],
-  ["a peer, of a key that the directory names", true, { name: "ci" }, PEER, UNTIL, UNTIL * 2],
-  ["a peer, of a key of other directories", false, { name: "other" }, PEER, UNTIL, UNTIL * 2],
-])("%s: %s", (_, expected, more, origin, timestamp, wall) => {
+  ["a client before the expiry", true, {}, CLIENT, UNTIL, UNTIL],
+  ["a client after the expiry with a backdated signature", false, {}, CLIENT, UNTIL, UNTIL + 1],
+  ["a client whose signature is dated after the expiry", false, {}, CLIENT, UNTIL + 1, UNTIL],
+  ["a client when the key is retired", false, { uploads: false }, CLIENT, 1, 1],
+  ["a peer's version signed before the expiry", true, {}, PEER, UNTIL, UNTIL * 2],
+  ["a peer's version signed after the expiry", false, {}, PEER, UNTIL + 1, UNTIL * 2],
+  ["a peer's version when the key is retired", true, { uploads: false }, PEER, UNTIL, UNTIL * 2],
+  ["a peer's version when the directory lists the key", true, { name: "ci" }, PEER, UNTIL, UNTIL * 2],
+  [
+    "a peer's version when the key belongs to other directories",
+    false,
+    { name: "other" },
+    PEER,
+    UNTIL,
+    UNTIL * 2,
+  ],
+])("decides whether to trust an expiring key for %s: %s", (_, expected, more, origin, timestamp, wall) => {
   expect(counts(more, origin, timestamp, wall)).toBe(expected);
 });

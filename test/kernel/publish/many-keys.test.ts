@@ -1,4 +1,7 @@
-/** A signature does not name its key: how many checks a server needs to find it among a thousand. */
+/**
+ * A signature does not identify its key. These tests count the verifications that a server needs to find the key among
+ * a thousand.
+ */
 import { expect, test } from "vitest";
 import type { PublicKey } from "../../../kernel/signature/public-key.ts";
 import { equalBytes, fromHex } from "../../../kernel/text.ts";
@@ -14,7 +17,10 @@ function running(): Rig {
   return rig;
 }
 
-/** Here a signature is its key, twice. Tells the checks that were made, and how many signatures were kept. */
+/**
+ * Uploads with fake signatures, each of which is its key repeated twice. Returns the numbers of verifications and of
+ * stored signatures.
+ */
 function upload(rig: Rig, ...signers: readonly number[]): { checks: number; kept: number } {
   const signatures = signers.map((at) => fromHex(imageOf(at + 1).repeat(2)));
   const id = rig.all.length;
@@ -32,7 +38,7 @@ function upload(rig: Rig, ...signers: readonly number[]): { checks: number; kept
   return { checks, kept: promise?.kind === "put_promise" ? promise.state.signatures.length : 0 };
 }
 
-test("the key of the last signer is tried first, and those of earlier ones next", () => {
+test("tries the most recent signer's key first, then those of earlier signers", () => {
   const rig = running();
   expect(upload(rig, 999)).toEqual({ checks: 1_000, kept: 1 });
   expect(upload(rig, 999)).toEqual({ checks: 1, kept: 1 });
@@ -40,14 +46,14 @@ test("the key of the last signer is tried first, and those of earlier ones next"
   expect(upload(rig, 999)).toEqual({ checks: 5, kept: 1 });
 });
 
-test("each signature finds its key, and one of a stranger is checked once with each key", () => {
+test("finds the key of each signature, and checks an unknown signature once against every key", () => {
   const rig = running();
   upload(rig, 500);
   expect(upload(rig, 5_000, 500, 900)).toEqual({ checks: 2_001, kept: 2 });
   expect(upload(rig, 5_000)).toEqual({ checks: 1_000, kept: 0 });
 });
 
-test("the key of the last signer counts for nothing once it is removed", () => {
+test("stops trusting the most recent signer's key once it is removed", () => {
   const rig = running();
   upload(rig, 0);
   rig.feed({ kind: "keys_changed", keys: { master: KEYS.slice(1), named: new Map(), ending: [] } });

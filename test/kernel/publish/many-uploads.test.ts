@@ -1,3 +1,4 @@
+/** Tests that concurrent uploads share the server's limit on blocks in flight. */
 import { expect, test } from "vitest";
 import { DEFAULT_LIMITS } from "../../../kernel/config.ts";
 import { createRig, imageOf, indexOf, sentFrames, stageLacking } from "../rig.ts";
@@ -6,7 +7,7 @@ const { blocksInflightMax, blocksOfAllMax } = DEFAULT_LIMITS;
 const UPLOADS = 200;
 const BLOCKS = Array.from({ length: blocksInflightMax * 2 }, (_, at) => at);
 
-test("hundreds of uploads at once have no more blocks on their way than may be, and each has some", () => {
+test("limits the total blocks in flight across 200 concurrent uploads, and starves none of them", () => {
   const rig = createRig({ peers: 0 });
   rig.start();
   for (let each = 1; each <= UPLOADS; each++) {
@@ -23,7 +24,7 @@ test("hundreds of uploads at once have no more blocks on their way than may be, 
   const counts = Array.from({ length: UPLOADS }, (_, at) => asked(at + 1).length);
   expect(Math.min(...counts)).toBeGreaterThan(0);
   expect(counts.reduce((sum, each) => sum + each, 0)).toBeLessThan((blocksOfAllMax * 5) / 2);
-  // The first goes on with its share when what it had on the way has come.
+  // Once its outstanding blocks arrive, the first download continues with its fair share.
   const first = asked(1);
   for (const question of first) {
     const id = question.kind === "request" ? question.id : 0;

@@ -1,14 +1,15 @@
-// Servers say in every round what they have; a client that waits for it hears it once of each.
+// Receipts: peers announce their complete images in every gossip round, but a waiting client gets only one receipt per
+// peer.
 define uploaded: start; upload a A@0; watch ReceivedImage=machine
 define says: gossip $* Complete image=A
 
-# a client is told once of each server that has its image
+# sends the client one receipt for each server that has its image
 uploaded; says n1; says n1; says n2; says n2
 ----
   to c1: ReceivedImage /site/a A machine=n1
   to c1: ReceivedImage /site/a A machine=n2
 
-# a client that uploads once more is told once more, and so is another client
+# sends the receipts again when the same or another client repeats the upload
 uploaded; says n1; upload a A@1; says n1
 ----
   to c1: ReceivedImage /site/a A machine=n1 (2 times)
@@ -16,10 +17,10 @@ upload a A@2 by=c2; says n1
 ----
   to c2: ReceivedImage /site/a A machine=n1
 
-# a client that signs an image again hears nothing of a command that has failed for it before
+# does not forward a hook failure from an earlier signature to a client that signed the image again
 define failed: gossip n1 Complete image=A hooks={check=null after=failed how="exit code 1" output=""} timestamp=$*
 uploaded; upload a A@1; watch ReceivedImage CompleteAck
-failed @0 // without an acknowledgement the peer says later how the command has ended now
+failed @0 // Without an ack, the peer later reports the hook's new result.
 ----
   nothing
 failed @1
@@ -27,7 +28,7 @@ failed @1
   to c1: ReceivedImage /site/a A
   to n1: CompleteAck /site/a
 
-# another image at the path is news
+# sends a new receipt when a peer announces a different image at the path
 uploaded; says n1; gossip n1 Complete image=B
 ----
   to c1: ReceivedImage /site/a A machine=n1

@@ -1,31 +1,31 @@
-// What a server makes of an upload, and what its log says of it.
+// Admission of uploads: when the server accepts or rejects one, and what it logs.
 
-# an accepted upload names its key, its client, the path and the image
+# logs the key, client, path and image of an accepted upload
 start; keys 1; watch log:upload_accepted=[client key key_comment]
 upload a A@0; done put_promise
 ----
   log upload_accepted /site/a A client=10.9.9.9:40000 key=1111111111111111111111111111111111111111111111111111111111111111 key_comment=user1@laptop
 
-# a refused upload does so as well, when its signature holds
+# logs the key and client of a rejected upload whose signature is valid
 start; keys 1; watch log:upload_refused=[client key key_comment]
 upload a A@0; fail put_promise no_space
 ----
   log upload_refused /site/a A no_space client=10.9.9.9:40000 key=1111111111111111111111111111111111111111111111111111111111111111 key_comment=user1@laptop
 
-# of a signature that holds under no key the client is known, and no key
+# logs the client but no key when the signature matches no key
 start; keys; watch log:upload_refused=[client key]
 upload a A@0
 ----
   log upload_refused /site/a A signature_mismatch client=10.9.9.9:40000 (no key)
 
-# an upload that waits for its turn while its key is taken out is refused
+# rejects a queued upload when its key is removed
 start; upload a A@0; upload a B@1; keys 2; watch answer
 done put_promise
 ----
   to c1: accepted /site/a A
   to c1: refused /site/a B signature_mismatch
 
-# a promise that the disk refuses is logged as a refusal, and as a failure only if the disk is at fault
+# logs a failed upload record as a rejection, and as a disk failure only if the disk is at fault
 start; upload a A@0; upload b B@0; watch log
 fail put_promise already_exists
 ----
@@ -35,14 +35,14 @@ fail put_promise no_space
   log disk_failed
   log upload_refused /site/b B no_space
 
-# an image of a peer replaces a tree whose state is lost, but not in an append-only directory
+# lets a peer's image replace a tree that has no state file, except in an append-only directory
 define offered: start $*; watch put_promise=mode; lists n1 a=A@0; done verify
 offered; offered appendOnly=true
 ----
   disk put_promise /site/a A@0 mode=replace
   disk put_promise /site/a A@0 mode=append
 
-# a download that loses to the committed image is promised no more, on disk either
+# cancels a download, on disk too, when the committed image is signed again with a later time
 has a A@0; start; upload a B@1; done put_promise; watch put_state=supersedes answer
 upload a A@2; done put_state; page /downloading/
 ----
@@ -50,14 +50,14 @@ upload a A@2; done put_state; page /downloading/
   to c1: accepted /site/a A
   /downloading/ {}
 
-# an upload of an image that the disk has lost fetches it, and no client hears that it is here
+# downloads an uploaded image again, and sends no receipt yet, when it is missing from the disk
 has a A@0 missing=true; start; done put_promise; upload a B@1; done put_promise; watch receipts
 upload a A@2; done put_promise; page /downloading/ /site/a.image_id
 ----
   to c1: AbortedImage /site/a B taken_back
   /downloading/ /site/a.image_id=A
 
-# an upload that was to join a download which ends meanwhile begins one of its own
+# starts a new download when the one that an upload was about to join has ended
 define again: watch answer receipts put_promise; done put_promise; done put_promise; page /status/ downloads
 has a A@0 missing=true; start; upload a A@1; fail put_promise no_space; again
 ----
@@ -70,19 +70,19 @@ start; upload a A@0; done put_promise load_index; upload a A@1; fail prepare_sta
   to c1: accepted /site/a A
   /status/ downloads=1
 
-# a promise that is older than the committed image is not taken up again
+# does not resume a pending upload that is older than the committed image
 has a A@2 promised=B@1; start; page /downloading/; open
 ----
   /downloading/ {}
   open: abort /site/a
 
-# a path that a start has found twice has one download, which takes no answers of another
+# resumes only the newer download when recovery finds two pending uploads for one path
 has a null promised=A@1; has a null promised=B@2; start; open; page /downloading/ /site/a.image_id
 ----
   open: load_index B
   /downloading/ /site/a.image_id=B
 
-# an upload that comes during a commit is judged when the commit has ended
+# defers an upload that arrives during a commit until the commit has finished
 has a A@0; start; upload a B@1; done put_promise load_index prepare_stage; watch answer put_promise put_state
 upload a A@2; open
 ----
@@ -91,13 +91,13 @@ done commit
 ----
   disk put_promise /site/a A@2
 
-# after a commit that failed, the image before is not taken to be at its path
+# does not assume that the previous image is still in place after a failed commit
 has a A@0; start; upload a B@1; done put_promise load_index prepare_stage; fail commit
 upload a A@2; open
 ----
   open: put_promise /site/a A@2{first=@0}
 
-# a commit that can never succeed is given up, and the client is told why
+# aborts a commit that can never succeed, and sends the reason to the client
 define fails: has a A@0; start; upload a B@1; done put_promise load_index prepare_stage; watch receipts; fail commit $*; open
 fails exchange_unsupported; fails already_exists
 ----
@@ -106,7 +106,7 @@ fails exchange_unsupported; fails already_exists
   to c1: AbortedImage /site/a B already_exists
   open: abort /site/a
 
-# a new signature of an image that is here is told to peers at once
+# immediately gossips a new digest when a committed image gets another signature
 has a A@0; start; gossip n1; gossip n1 ConfigSync; page /base-dirs/ /site.hash; watch Reconcile=digest
 upload a A@0; done put_state; skip 250ms
 ----

@@ -1,4 +1,6 @@
-/** How many entries of a long listing a server asks for, beside an upload and while another server joins. */
+/**
+ * Tests when anti-entropy requests only the newest entries of a long listing, and when it requests the full listing.
+ */
 import { expect, test } from "vitest";
 import { FEATURES, type Features } from "../../../kernel/features/feature.ts";
 import { printOffer } from "../../../kernel/features/offer.ts";
@@ -22,7 +24,7 @@ import {
 
 const SITE = "/site" as VPath;
 const entry = (name: string, timestamp: number): Listing[number] => [name, stateOf(imageOf(1), timestamp)];
-/** The oldest first. */
+/** The local listing, oldest entry first. */
 const OURS = Array.from({ length: 200 }, (_, at) => entry(String(1_000 + at), WALL - 1_000 + at));
 
 function running(): Rig {
@@ -31,7 +33,10 @@ function running(): Rig {
   return rig;
 }
 
-/** A peer says that it has this listing, and answers what it is asked. Null: it is not asked. */
+/**
+ * Gossips the digest of `all` from a peer and serves the resulting request. Returns which listing the server requested,
+ * or null for none.
+ */
 function hear(rig: Rig, all: Listing, features: Features = FEATURES): "whole" | "newest" | null {
   const digest = digestOfListing(all);
   const before = rig.all.length;
@@ -64,7 +69,7 @@ function known(features: Features = FEATURES): Rig {
   return rig;
 }
 
-test("an upload to a peer is learnt from its newest entries, also an hour after the last one", () => {
+test("discovers a peer's new upload from a partial listing, even after an idle hour", () => {
   const rig = known();
   let all = OURS;
   for (const name of ["a", "b"]) {
@@ -77,7 +82,7 @@ test("an upload to a peer is learnt from its newest entries, also an hour after 
   expect(hear(rig, all)).toBeNull();
 });
 
-test("an older entry is learnt from the whole listing, when the digest still differs after two rounds", () => {
+test("requests the full listing to find an old entry if the digest still differs after two rounds", () => {
   const rig = known();
   const all = [entry("0", 1), ...OURS];
   expect([hear(rig, all), hear(rig, all), rig.verifies.length]).toEqual(["newest", null, 0]);
@@ -85,7 +90,7 @@ test("an older entry is learnt from the whole listing, when the digest still dif
   expect([hear(rig, all), rig.verifies.length]).toEqual(["whole", 1]);
 });
 
-test("a peer whose digest changes all the time is asked for its whole listing after a minute", () => {
+test("requests the full listing after a minute from a peer whose digest keeps changing", () => {
   const rig = known();
   const asked = Array.from({ length: 7 }, (_, at) => {
     rig.wait(10_000);
@@ -97,7 +102,7 @@ test("a peer whose digest changes all the time is asked for its whole listing af
 test.each([
   ["this release", FEATURES, 0],
   ["an older release", [], 8],
-] as const)("a joining server of %s is seldom asked for its whole listing", (_, features, wholes) => {
+] as const)("rarely requests the full listing from a joining server that runs %s", (_, features, wholes) => {
   const rig = known(features);
   const asked = Array.from({ length: 150 }, (__, at) => {
     rig.wait(10);

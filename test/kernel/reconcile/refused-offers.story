@@ -1,9 +1,9 @@
-// An image of a peer that this server cannot take: an operator reads why, and the log is not filled with it.
+// When this server cannot accept a peer's image, it reports the reason to the operator without flooding the log.
 define offered: start peers=1 $*; watch problems=what log:problem; lists n1 a=A@0; every 10s: lists n1 a=A@0
 define refuses: always verify: done verify; fail put_promise $*
 define denies: always verify: fail verify
 
-# a refusal of the disk is told once with what to do, and the image is tried more and more seldom
+# reports a disk's rejection once with a suggested fix, and retries the image with increasing backoff
 define hour: offered appendOnly=true; refuses $*; wait 1h step=30s; count log:upload_refused; then
 define then: always verify; wait 150s step=30s; done verify put_promise; page /status/ downloads
 hour not_a_directory
@@ -42,7 +42,7 @@ hour already_exists
   problem over: download /site/a
   /status/ downloads=1
 
-# a peer with so many base directories that it seldom names each: told once, for as long as it has the image
+# keeps a single problem open when a peer gossips the base directory only rarely
 define seldom: offered; watch problems log:problem; refuses missing; every $*: lists n1 a=A@0
 seldom 100s; wait 2h step=50s
 ----
@@ -53,14 +53,14 @@ seldom 10min; wait 2h step=50s
   log problem
   problem: download /site/a
 
-# a disk that has another reason says the new one at once
+# updates the problem immediately when the disk fails for a different reason
 offered; refuses missing; refuses not_permitted; watch problems=what; wait 10s
 ----
   log problem
   problem: download /site/a: other servers have this version, but this server cannot store it: the file or directory does not exist (missing); restore it, or mount its file system; the server retries automatically
   after 10s: problem: download /site/a: other servers have this version, but this server cannot store it: permission denied (not_permitted); give the server's user read and write access; the server retries automatically
 
-# an image that no peer offers any more is no problem
+# clears the problem when no peer offers the image any more
 define gone: offered appendOnly=true; watch problems; done verify; fail put_promise $*; every 10s: lists n1
 gone missing; wait 26min step=1min
 ----
@@ -71,19 +71,19 @@ gone already_exists; wait 26min step=1min
   problem: download /site/a
   after 25min: problem over: download /site/a
 
-# a full disk has a problem of its own, and the image that it refuses does not rest
+# neither reports the image nor backs off when the disk is full, which is reported separately
 offered; done verify; fail put_promise no_space; watch verify problems; every 1s: lists n1 a=A@0
 wait 2s
 ----
   after 1s: verify
 
-# the line for a key that was taken out has a date that is still to come
+# suggests a retired-keys line with a future expiry date when no key matches a peer's version
 offered; denies; wait 2s
 ----
   log problem
   problem: upload-keys of site: /site/a: another server has a version signed on 2023-11-14 22:13 UTC, but not by any key that was valid on this server at that time: if you removed the key, add it to retired-keys/master.key (or to retired-keys/NAME.key if it was in keys/NAME.key) as: expiry-time="20231115Z" ssh-ed25519 AAAA...; otherwise give all servers the same keys and upload-keys
 
-# of the images that no key has signed one is named that a peer still has
+# names an image that a peer still has when several images have no valid signature
 start peers=1; watch problems log:problem; denies; lists n1 a=A@0 b=B@0; wait 2s; page /status/ problems.what
 every 10s: lists n1 b=B@0
 wait 1h step=30s; page /status/ problems.what
@@ -94,7 +94,7 @@ wait 1h step=30s; page /status/ problems.what
   after 1530s: log problem
   /status/ problems.what=["/site/b: another server has a version signed on 2023-11-14 22:13 UTC, but not by any key that was valid on this server at that time: if you removed the key, add it to retired-keys/master.key (or to retired-keys/NAME.key if it was in keys/NAME.key) as: expiry-time=\"20231115Z\" ssh-ed25519 AAAA...; otherwise give all servers the same keys and upload-keys"]
 
-# after a change of keys an image is verified again
+# verifies a rejected image again after the keys change
 offered; watch problems; fail verify; wait 2s; keys 2; watch problems verify; every 1s: lists n1 a=A@0
 wait 2s
 ----
@@ -102,7 +102,7 @@ wait 2s
   problem over: upload-keys of site
   after 1s: verify
 
-# a peer with another num-levels has images that do not come: told once, until no peer has them
+# reports a peer with a different num-levels once, until no peer lists those images
 start peers=1 numLevels=2; watch problems=what log:problem; every 10s: lists n1 a=A@0
 wait 1h step=30s
 ----
@@ -112,21 +112,21 @@ every 10s; wait 26min step=1min
 ----
   after 25min: problem over: num-levels of site
 
-# an image that is here, of which another signature cannot be written, is no problem
+# reports no problem when an additional signature of a committed image cannot be written
 define unwritten: has a A@-1s; offered; done verify; fail put_state $*; watch problems verify; every 1s: lists n1 a=A@0
 unwritten read_only; wait 1min
 unwritten missing; wait 1min
 ----
   nothing
 
-# a disk that is away leaves room for other problems, however many images are offered
+# limits the number of problems when an unavailable disk rejects hundreds of offered images
 start peers=1; refuses missing; every 1s: lists n1 v1..300=A@0
 wait 3s; page /status/ problems.length; count log:problem
 ----
   /status/ problems.length=100
   log:problem: 100 so far
 
-# images that no key of this server has signed are one problem of their directory, whatever a peer makes up
+# reports a single problem per directory however many invalidly signed images a peer lists
 start peers=1; watch problems log:problem; denies; every 10s: lists n1 made-up-1..50=A@0
 wait 26min step=1min
 ----

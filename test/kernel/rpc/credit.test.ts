@@ -1,3 +1,7 @@
+/**
+ * Tests flow control for responses: per-connection windows, shared byte pools, fair queueing and the detection of stuck
+ * connections.
+ */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import type { ConnId, MonoMs } from "../../../kernel/ids.ts";
@@ -26,23 +30,23 @@ const conn = (number: number): ConnId => number as ConnId;
 const HERE = found(pathOf("x"), stateOf(imageOf(1), WALL));
 const at = (ms: number): MonoMs => ms as MonoMs;
 
-test("a connection has a window: a question beyond it waits until something has gone out", () => {
+test("queues a request beyond the connection's window until a response has been sent", () => {
   const credit: Credit<number> = createCredit();
   const begun = Array.from({ length: CREDIT_ANSWERS_MAX + 2 }, (_, nth) =>
     begin(credit, conn(1), "stranger", nth),
   );
   expect(begun.filter((each) => each === "now")).toHaveLength(CREDIT_ANSWERS_MAX);
   expect(next(credit)).toBe(null);
-  expect(begin(credit, conn(2), "stranger", 99)).toBe("now"); // another one's window is its own
+  expect(begin(credit, conn(2), "stranger", 99)).toBe("now"); // Each connection has its own window.
   given(credit, conn(1), BLOCK_BYTES, at(0));
-  expect(next(credit)).toBe(null); // read, and not out
+  expect(next(credit)).toBe(null); // The block is read but not yet sent.
   sent(credit, conn(1), at(1));
   expect(next(credit)).toBe(CREDIT_ANSWERS_MAX);
-  given(credit, conn(1), 0, at(2)); // a short answer is not followed
+  given(credit, conn(1), 0, at(2)); // A short response frees its slot without waiting to be sent.
   expect(next(credit)).toBe(CREDIT_ANSWERS_MAX + 1);
 });
 
-test("strangers share a pool, and leave that of peers alone", () => {
+test("gives unlisted hosts a shared pool that is separate from the peers' pool", () => {
   const credit: Credit<string> = createCredit();
   let id = 1;
   for (; credit.strangers < CREDIT_BYTES_MAX; id++)
@@ -54,7 +58,7 @@ test("strangers share a pool, and leave that of peers alone", () => {
   expect(next(credit)).toBe("stranger");
 });
 
-test("so many questions of strangers wait, and no more; those of a peer do, and one that has ended leaves room", () => {
+test("limits the queued requests of unlisted hosts but not of peers, and frees them when a connection ends", () => {
   const credit: Credit<number> = createCredit();
   const ask = (id: number, isPeer = false) => begin(credit, conn(id), isPeer ? "peer" : "stranger", 0);
   for (let nth = 0; nth < CREDIT_ANSWERS_MAX; nth++) for (const id of [1, 2]) ask(id, id === 2);
@@ -67,7 +71,7 @@ test("so many questions of strangers wait, and no more; those of a peer do, and 
   expect(credit.parked).toBe(0);
 });
 
-test("of what waits, each connection has its turn", () => {
+test("serves queued requests round-robin across connections", () => {
   const credit: Credit<string> = createCredit();
   for (const each of [1, 2])
     for (let nth = 0; nth < CREDIT_ANSWERS_MAX + 2; nth++) begin(credit, conn(each), "stranger", `${each}`);
@@ -81,7 +85,7 @@ test("of what waits, each connection has its turn", () => {
   ]);
 });
 
-test("a connection of which nothing goes out is told, and one that goes on is not", () => {
+test("reports a connection as stuck only if it makes no progress", () => {
   const credit: Credit<number> = createCredit();
   for (const each of [1, 2]) {
     begin(credit, conn(each), "stranger", 0);
@@ -89,13 +93,13 @@ test("a connection of which nothing goes out is told, and one that goes on is no
     given(credit, conn(each), BLOCK_BYTES, at(0));
     given(credit, conn(each), BLOCK_BYTES, at(0));
   }
-  const block = BLOCK_BYTES / 32; // at 256 kbit/s
+  const block = BLOCK_BYTES / 32; // Transmission time of a block at 256 kbit/s, in ms.
   sent(credit, conn(2), at(UNSENT_MS_MAX));
   expect(stuck(credit, at(UNSENT_MS_MAX + block - 1))).toEqual([]);
   expect(stuck(credit, at(UNSENT_MS_MAX + block))).toEqual([1]);
 });
 
-test("a long index may take as long as a slow line needs for it", () => {
+test("allows a large index the time that a slow link needs to carry it", () => {
   const credit: Credit<number> = createCredit();
   begin(credit, conn(1), "stranger", 0);
   given(credit, conn(1), 32_000_000, at(0));
@@ -103,7 +107,7 @@ test("a long index may take as long as a slow line needs for it", () => {
   expect(stuck(credit, at(1_000_000 + UNSENT_MS_MAX))).toEqual([1]);
 });
 
-test("whatever happens, the pools count the bytes that are read or unsent, and nothing waits where there is room", () => {
+test("keeps the pools equal to the bytes being read or unsent, and never queues while credit is available", () => {
   const step = fc.record({
     what: fc.constantFrom("ask", "give", "short", "sent", "end"),
     conn: fc.integer({ min: 1, max: 4 }),
@@ -137,7 +141,7 @@ test("whatever happens, the pools count the bytes that are read or unsent, and n
   );
 });
 
-test("a server reads no more for a connection than it has credit for, and goes on when frames have gone out", () => {
+test("reads only as many blocks as a connection has credit for, and resumes as frames are sent", () => {
   const rig = createRig();
   rig.start([HERE]);
   rig.open(9);
@@ -152,15 +156,15 @@ test("a server reads no more for a connection than it has credit for, and goes o
   expect(asked()).toBe(CREDIT_ANSWERS_MAX);
   rig.feed({ kind: "sent", conn: conn(9) });
   expect(asked()).toBe(CREDIT_ANSWERS_MAX + 1);
-  rig.disk("read_block", { ok: false, code: "io", detail: "" }); // a short answer frees its place at once
+  rig.disk("read_block", { ok: false, code: "io", detail: "" }); // An error response frees its slot immediately.
   expect(asked()).toBe(CREDIT_ANSWERS_MAX + 2);
   rig.feed({ kind: "conn_closed", conn: conn(9), why: "closed" });
   while (rig.pending.some(({ request }) => request.kind === "read_block"))
     rig.disk("read_block", { ok: false, code: "io", detail: "" });
-  expect(asked()).toBe(CREDIT_ANSWERS_MAX + 2); // what waited for it is not read any more
+  expect(asked()).toBe(CREDIT_ANSWERS_MAX + 2); // The closed connection's queued request is dropped.
 });
 
-test("of indexes, which may be long, few are read at once", () => {
+test("limits the number of concurrent index reads, since an index may be large", () => {
   const rig = createRig();
   rig.start([]);
   rig.open(9);
@@ -174,7 +178,7 @@ test("of indexes, which may be long, few are read at once", () => {
   expect(reads()).toBe(CREDIT_BYTES_MAX / INDEX_CREDIT_BYTES_MAX);
 });
 
-test("a connection that takes nothing for too long is ended", () => {
+test("closes a connection that accepts no data for too long", () => {
   const rig = createRig();
   rig.start([]);
   rig.open(9);
@@ -187,14 +191,14 @@ test("a connection that takes nothing for too long is ended", () => {
   expect(closes()).toBe(1);
 });
 
-test("servers that follow each other get a few answers at a time, whichever of them asks", () => {
+test("shares one small response window among all followers", () => {
   const credit = createCredit<number>();
   const ask = (id: number) => begin(credit, conn(id), "follower", id);
   const asked = Array.from({ length: CREDIT_SHARED_MAX + 2 }, (_, id) => ask(id));
   expect(asked.filter((each) => each === "now")).toHaveLength(CREDIT_SHARED_MAX);
   expect(next(credit)).toBeNull();
-  expect(begin(credit, conn(50), "peer", 50)).toBe("now"); // others do not wait for them
-  given(credit, conn(0), 0, at(0)); // a short answer is not followed
+  expect(begin(credit, conn(50), "peer", 50)).toBe("now"); // Other peers do not wait for that window.
+  given(credit, conn(0), 0, at(0)); // A short response frees its slot without waiting to be sent.
   expect(next(credit)).toBe(CREDIT_SHARED_MAX);
   given(credit, conn(1), 32_768, at(0));
   expect(next(credit)).toBeNull();
@@ -207,7 +211,7 @@ test("servers that follow each other get a few answers at a time, whichever of t
 const LARGE = { imageBytes: 1_000_000_000 };
 const SMALL = { imageBytes: 100_000 };
 
-test("questions for a small image pass those for a large one, which goes on every fourth time", () => {
+test("prioritises requests for a small image, but gives every fourth slot to the large image", () => {
   const credit: Credit<string> = createCredit();
   for (let nth = 0; nth < CREDIT_ANSWERS_MAX; nth++) begin(credit, conn(1), "stranger", "", LARGE);
   for (const name of ["large 1", "large 2"]) begin(credit, conn(1), "stranger", name, LARGE);
@@ -221,7 +225,7 @@ test("questions for a small image pass those for a large one, which goes on ever
   expect(second).toEqual(["small 4", "small 5", "small 6", "large 2"]);
 });
 
-test("of several connections the one with the smallest image comes first, and of equal images each in its turn", () => {
+test("serves the connection with the smallest image first, and equal sizes round-robin", () => {
   const credit: Credit<number> = createCredit();
   for (let id = 1; id <= 3; id++)
     for (let nth = 0; nth < CREDIT_ANSWERS_MAX; nth++) begin(credit, conn(id), "peer", 0, LARGE);
@@ -231,7 +235,7 @@ test("of several connections the one with the smallest image comes first, and of
   expect(Array.from({ length: 8 }, () => next(credit))).toEqual([30, 1, 2, 3, 1, 2, 3, null]);
 });
 
-test("blocks of small images need not wait until a large one leaves room, and do not keep it from going on", () => {
+test("lets blocks of a small image bypass a full window without starving the large image", () => {
   const credit: Credit<string> = createCredit();
   const ask = (id: number, more: object) => begin(credit, conn(id), "follower", "large", more);
   for (let id = 1; id <= CREDIT_SHARED_MAX; id++) expect(ask(id, LARGE)).toBe("now");

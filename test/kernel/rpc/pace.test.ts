@@ -1,3 +1,4 @@
+/** Tests the bandwidth limiter, both in isolation and as a server's upload and download rate limits. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { DEFAULT_SETTINGS, type ServerSettings } from "../../../kernel/config.ts";
@@ -30,7 +31,7 @@ import {
 } from "../rig.ts";
 
 const RATE = 1_000_000;
-/** In two seconds. */
+/** Maximum number of bytes that may be transferred in two seconds. */
 const MOST = 2 * RATE + (RATE * AHEAD_MS) / 1_000 + BLOCK_BYTES;
 
 function bound(rig: Rig, settings: Partial<ServerSettings>): void {
@@ -38,7 +39,7 @@ function bound(rig: Rig, settings: Partial<ServerSettings>): void {
   rig.feed({ kind: "config_changed", directories, settings: { ...DEFAULT_SETTINGS, ...settings } });
 }
 
-test("no second carries more than the bound, a burst and the last thing, and no time is lost", () => {
+test("never exceeds the rate plus a burst and one message in any second, and wastes no time", () => {
   const things = fc.array(fc.record({ bytes: fc.integer({ min: 1, max: 300_000 }), ms: fc.nat(40) }), {
     minLength: 1,
     maxLength: 60,
@@ -76,13 +77,13 @@ test("no second carries more than the bound, a burst and the last thing, and no 
       }
       const total = all.reduce((bytes, each) => bytes + each.bytes, 0);
       const longest = Math.max(...all.map(({ ms }) => ms));
-      // Each thing takes its time on the way, and things that are longer than what may be begun at once go one by one.
+      // The total time includes each message's latency, because messages larger than the burst are sent one at a time.
       expect(now).toBeLessThanOrEqual((total / rate) * 1_000 + longest * (all.length + 1) + all.length);
     }),
   );
 });
 
-/** Asks for so many blocks, and reads all that comes for a while. Returns the bytes. */
+/** Requests `blocks` blocks, receives responses for `ms`, and returns the number of bytes received. */
 function read(rig: Rig, blocks: number, ms: number): number {
   const hint = { path: pathOf("x"), file: "/file", offset: 0 };
   const from = rig.all.length;
@@ -97,7 +98,7 @@ function read(rig: Rig, blocks: number, ms: number): number {
   return BLOCK_BYTES * sentFrames(rig.all.slice(from), 9).filter(({ kind }) => kind === "response").length;
 }
 
-test("a server sends blocks at the rate of its bound, and at any rate once that is gone", () => {
+test("serves blocks at the upload rate limit, and at full speed once the limit is removed", () => {
   const rig = createRig();
   rig.start([found(pathOf("x"), stateOf(imageOf(1), WALL))]);
   rig.open(9);
@@ -108,12 +109,12 @@ test("a server sends blocks at the rate of its bound, and at any rate once that 
   expect(bytes).toBeLessThanOrEqual(MOST);
   const before = sentFrames(rig.all, 9).length;
   rig.request(9, 500, { type: "GetBaseDir", path: "/site" as never });
-  expect(sentFrames(rig.all, 9).length).toBe(before + 1); // a small answer passes those that wait
+  expect(sentFrames(rig.all, 9).length).toBe(before + 1); // A small response overtakes the queued blocks.
   bound(rig, {});
   expect(read(rig, 1, 0)).toBe(200 * BLOCK_BYTES + BLOCK_BYTES - bytes);
 });
 
-test("a server requests blocks at the rate of its bound, from servers and clients", () => {
+test("requests blocks at the download rate limit", () => {
   const rig = promised(imageOf(1), { limits: { followBlocksMin: 1_000 } });
   bound(rig, { downloadRate: RATE });
   rig.done("load_index", { kind: "index", index: indexOf(imageOf(1), 200) });

@@ -1,4 +1,4 @@
-// When images are read against their indexes, and what is done about damage.
+// Scrubbing: when stored images are compared with their indexes, and how damage is reported and repaired.
 define server: start peers=1 scrubAfterMs=2min scrubBlocks=4 $*
 define two: has a A@-1; has b B@-2; server
 define next: wait 3min until=scrub_shape
@@ -8,7 +8,7 @@ define damaged: two; next; read wrong="/file differs"; fail put_promise no_space
 define problems: page /status/ problems.about
 define cleaned: config site autoClean=true keepMin=0 keepMax=0 keepRecentMs=0; wait 1min until=remove; done remove
 
-# images are read one after the other, a bounded piece a round, and then not for a week
+# scrubs images in sequence, a limited number of blocks at a time, then waits a week
 two; watch scrub_shape scrub_blocks=pieces problems; wait 122s
 done scrub_shape blocks=6; repeat 2: wait 1s; done scrub_blocks
 wait 1s; done scrub_shape blocks=0; wait 1min; skip 604734s
@@ -21,7 +21,7 @@ wait 2s
 ----
   after 1s: disk scrub_shape /site/a A
 
-# where other trees stand than were committed they are read at once, the newest first, and the rest in its time
+# immediately scrubs trees that were swapped since their commit, newest first, and the others on schedule
 has a A@-1; has c C@-3 isOther=true; has b B@-2 isOther=true; server; watch scrub_shape problems
 always scrub_shape: done scrub_shape blocks=0
 wait 1min
@@ -29,20 +29,20 @@ wait 1min
   after 1s: disk scrub_shape /site/b B
   after 2s: disk scrub_shape /site/c C
 
-# a damaged image is promised again as it was signed, and told until it is whole
+# downloads a damaged image again with its original signature, and reports it until it is repaired
 two; next; watch log:image_damaged=[what detail] put_promise=mode problems=what scrub_shape; read wrong="/file differs"
 ----
   log image_damaged /site/a A what="/file differs" detail=""
   disk put_promise /site/a A@-1 mode=replace
   problem: damage of /site/a: the stored version is damaged, /file differs: the server downloads it again as soon as a peer has it; look for a program that writes there, or check the disk
-done put_promise; wait 1s; done load_index prepare_stage // an image on its way is not read, and others are
+done put_promise; wait 1s; done load_index prepare_stage // Scrubbing skips the image under repair and continues.
 ----
   after 1s: disk scrub_shape /site/b B
 done commit
 ----
   problem over: damage of /site/a
 
-# a lost index is told and logged once, and fetched again from a peer
+# reports and logs a missing index once, and fetches it again from a peer
 has a A@-1; server; next; watch log:image_damaged=[what detail] problems=what scrub_shape dial
 fail scrub_shape index_missing "set aside"; fail put_promise no_space
 ----
@@ -53,9 +53,9 @@ next; fail scrub_shape index_missing; done put_promise; fail load_index index_mi
   after 2min: disk scrub_shape /site/a A
   dial n1
 
-# a promise that the disk does not take is tried again after a while
+# scrubs a damaged image again later when the upload record for its repair cannot be written
 damaged; page /status/ downloads; watch scrub_shape problems
-repeat 3: next; read // the image beside a damaged one is read once more
+repeat 3: next; read // The damaged image's sibling is scrubbed once more.
 ----
   /status/ downloads=0
   problem: damage of /site/a
@@ -63,12 +63,12 @@ repeat 3: next; read // the image beside a damaged one is read once more
   after 116s: disk scrub_shape /site/a A
   problem over: damage of /site/a
 
-# an upload that comes while its image is read is not undone by the result
+# ignores a scrub result when a newer upload arrived during the scrub
 two; next; upload a C@0; done put_promise; watch disk log problems; bad
 ----
   nothing
 
-# an image that the disk does not let the server read is named, and tried again until it does
+# reports an unreadable image, and retries the scrub until it succeeds
 two; next; watch log:disk_failed=[what code detail] problems=what scrub_shape put_promise
 fail scrub_shape not_permitted "open: EACCES"; repeat 2: next; read
 ----
@@ -78,12 +78,12 @@ fail scrub_shape not_permitted "open: EACCES"; repeat 2: next; read
   after 118s: disk scrub_shape /site/a A
   problem over: damage of /site/a
 
-# a directory that is not mounted is no damage of its images
+# does not repair images when their directory is merely unmounted
 two; next; watch problems=what disk; fail scrub_shape missing "open_directory: group"
 ----
   problem: damage of /site/a: cannot read the stored version: the file or directory does not exist (missing: open_directory: group); restore it, or mount its file system; the server retries later
 
-# images beside a damaged one are read once more in the same turn, since they may share its files
+# scrubs the siblings of a damaged image again in the same pass, since they may share its files
 define lost: next; read wrong="/file differs"; done put_promise
 has c C@-3; two; watch scrub_shape; next; read; lost; next; read; lost; next; read
 ----
@@ -96,11 +96,11 @@ wait 1min
 ----
   nothing
 
-# damaged images that nothing mends take every other turn, and no more
+# alternates between unrepairable and healthy images, so that neither starves
 define unmended: bad; fail put_promise no_space; wait 1s
 repeat 4: has bad% I%@-%; has good% I1%@-1%
 server; next; watch scrub_shape; repeat 4: unmended
-skip 2min; repeat 3: done scrub_shape blocks=0; wait 1s; unmended // they are all due again
+skip 2min; repeat 3: done scrub_shape blocks=0; wait 1s; unmended // All damaged images are due again.
 ----
   after 1s: disk scrub_shape /site/bad2 B
   after 1s: disk scrub_shape /site/bad3 C
@@ -113,7 +113,7 @@ skip 2min; repeat 3: done scrub_shape blocks=0; wait 1s; unmended // they are al
   after 1s: disk scrub_shape /site/bad3 C
   after 1s: disk scrub_shape /site/good4 N
 
-# few damaged images are fetched at once; the others wait for a minute
+# limits concurrent repairs, and retries the other damaged images after a minute
 repeat 8: has x% I%@-%
 server; next; repeat 8: bad; wait 1s
 count put_promise; page /status/ problems.length; watch scrub_shape put_promise; next; bad
@@ -126,7 +126,7 @@ fail put_promise no_space; wait 1s; bad
   after 1s: disk scrub_shape /site/x7 G
   disk put_promise /site/x7 G@-7
 
-# suspects that newer images are about to replace keep no damaged one waiting
+# does not count downloads that replace suspect images with newer ones towards the repair limit
 repeat 6: has x% I%@-%
 server; repeat 5: upload x% I%@0; done put_state scrub_shape blocks=2049; upload x% I1%@1; done put_promise
 watch scrub_shape put_promise; next; bad
@@ -134,7 +134,7 @@ watch scrub_shape put_promise; next; bad
   after 2min: disk scrub_shape /site/x6 F
   disk put_promise /site/x6 F@-6
 
-# damage is forgotten with its directory, with an image that is removed, and when another image takes its place
+# clears a damage report when the directory is no longer served, or the image is removed or replaced
 damaged; problems; config; problems
 ----
   /status/ problems.about=["damage of /site/a"]
@@ -143,7 +143,7 @@ damaged; cleaned; problems; damaged; put a C@0; problems
 ----
   /status/ problems.about=[] (2 times)
 
-# a refusal of the disk that has ended a repair is forgotten with the image
+# clears the problem about an aborted repair when the image is removed
 two; next; bad; done put_promise load_index; fail prepare_stage index_conflict; done abort; problems; cleaned; problems
 ----
   /status/ problems.about=["damage of /site/a" "download /site/a"]

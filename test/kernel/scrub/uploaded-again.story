@@ -1,10 +1,10 @@
-// An upload of an image that is here: the server reads its copy before it reports `received`.
+// When a client uploads an image that is already committed, the server verifies its own copy before it sends a receipt.
 define two: has a A@-1; has b B@-2; start peers=1 scrubBlocks=4 $*
 define again: upload a A@0; done put_state
 define damaged: two wasClean=false; wait 1s; done scrub_shape wrong="/file differs"; fail put_promise no_space
 define mends: done put_promise load_index prepare_stage
 
-# an upload of a damaged image is accepted, mends it, and is received when it is mended
+# repairs a damaged image from a repeated upload, and sends the receipt after the repair
 damaged; watch answer receipts put_promise GetBlock problems; again
 done put_promise load_index prepare_stage missing=all; done GetBlock write_block
 ----
@@ -17,12 +17,12 @@ done commit
   to c1: ReceivedImage /site/a A
   problem over: damage of /site/a
 
-# the client is told when the disk does not take the promise of the repair
+# notifies the client when the upload record for the repair cannot be written
 damaged; again; watch receipts; fail put_promise no_space
 ----
   to c1: AbortedImage /site/a A no_space
 
-# an image is received when the disk has its names and its blocks, and nothing else is asked
+# sends the receipt once the file names and all blocks are verified, with no further disk requests
 two; watch receipts scrub_blocks=pieces; again; done scrub_shape blocks=6; done scrub_blocks
 ----
   disk scrub_blocks /site/a pieces=[{file=/file offset=0 length=131072}]
@@ -32,7 +32,7 @@ done scrub_blocks; open; watch scrub_shape; wait 1min
   to c1: ReceivedImage /site/a A
   open: nothing
 
-# an image whose bytes were changed is fetched again, and is received after that
+# downloads an image with modified contents again before sending the receipt
 two; again; watch receipts log:image_damaged problems; done scrub_shape scrub_blocks wrong="/file differs"; mends
 ----
   log image_damaged /site/a A
@@ -42,7 +42,7 @@ done commit
   to c1: ReceivedImage /site/a A
   problem over: damage of /site/a
 
-# an image that was taken away is fetched again, and is received after that
+# downloads an image that was deleted from the disk again before sending the receipt
 two; again; watch receipts log:image_damaged problems=what; done scrub_shape wrong="missing: a"; mends
 ----
   log image_damaged /site/a A
@@ -52,7 +52,7 @@ done commit
   to c1: ReceivedImage /site/a A
   problem over: damage of /site/a
 
-# a large image is received by its names alone, and read soon, once an hour
+# checks only the file names of a large image before the receipt, and scrubs its blocks at most once an hour
 two; again; watch receipts scrub_shape scrub_blocks; done scrub_shape blocks=2049
 wait 2s; done scrub_shape blocks=1; wait 1s; done scrub_blocks
 ----
@@ -64,17 +64,17 @@ again; done scrub_shape blocks=2049; wait 1min
   disk scrub_shape /site/a A
   to c1: ReceivedImage /site/a A
 
-# the client is told when the disk cannot say whether the image is there
+# aborts the upload when a disk error prevents verifying the stored image
 two; again; watch receipts; fail scrub_shape missing "open_directory: group"
 ----
   to c1: AbortedImage /site/a A missing
 
-# the client is told when another image has taken the place of its own meanwhile
+# notifies the client when its image is superseded during verification
 two; again; put a C@1; watch receipts; done scrub_shape
 ----
   to c1: AbortedImage /site/a A superseded_by_newer
 
-# the client is not told that its image has gone while that is brought back
+# does not abort an upload whose image is replaced during verification but is being restored
 two; again; put a C@1; upload a A@2; done put_promise; watch receipts; done scrub_shape
 ----
   nothing
@@ -83,12 +83,12 @@ done load_index prepare_stage commit
   to c1: AbortedImage /site/a C taken_back
   to c1: ReceivedImage /site/a A
 
-# the client is told when the directory has gone meanwhile
+# notifies the client when the directory is removed from the configuration during verification
 two; again; config; watch receipts; done scrub_shape
 ----
   to c1: AbortedImage /site/a A no_config
 
-# an image is known to be gone also when a newer one is on its way, which may be given up
+# remembers that an image is missing even while a newer one is downloading, since that download may fail
 has a A@-1; start peers=1 scrubAfterMs=10s; again; upload a C@1; watch log:image_damaged scrub_shape put_promise
 done scrub_shape wrong="missing: a"; fail put_promise no_space; wait 1min until=scrub_shape; done scrub_shape wrong="missing: a"
 ----
@@ -96,7 +96,7 @@ done scrub_shape wrong="missing: a"; fail put_promise no_space; wait 1min until=
   after 10s: disk scrub_shape /site/a A
   disk put_promise /site/a A@0{first=@-1}
 
-# an image costs one look at a time, however often a signature is sent
+# runs one verification at a time however often a signature is sent
 two; watch scrub_shape scrub_blocks; again; upload b B@0; done put_state
 repeat 2: upload a A@0 signature=1; upload b B@0 signature=2
 ----
@@ -109,7 +109,7 @@ open
   disk scrub_blocks /site/b
   open: nothing
 
-# a server does not confirm an image while it reads or repairs its copy
+# does not confirm an image while verifying or repairing it
 define confirm: send c1 GetIndexAt; done read_index bytes=1
 two; again; watch GetIndexAt=isOwing; confirm
 ----

@@ -1,4 +1,4 @@
-/** The reading of a large image goes on in its next versions. */
+/** Tests that the scrub of a large image continues from its cursor when a new version replaces the image. */
 import { expect, test } from "vitest";
 import { putCommitted, setWork } from "../../../kernel/catalog/catalog.ts";
 import { addDirectory, addFile, build, createBuilder } from "../../../kernel/index/builder.ts";
@@ -10,7 +10,10 @@ import { scrubbed, scrubNext } from "../../../kernel/scrub/scrub.ts";
 import type { ByteString } from "../../../kernel/text.ts";
 import { createRig, imageOf, pathOf } from "../rig.ts";
 
-/** Folders, and files of two blocks, in index order. */
+/**
+ * Builds an index from names in index order. Names with a leading slash are directories, and the others are two-block
+ * files.
+ */
 function indexWith(image: number, ...names: readonly string[]): PackedIndex {
   const builder = createBuilder("blake2b/256", BLOCK_BYTES);
   for (const name of ["/", ...names]) {
@@ -26,7 +29,7 @@ function placeOf(index: PackedIndex, block: number): string {
   return `${fileOf(index, entry)} ${offset / BLOCK_BYTES}`;
 }
 
-test("a bookmark finds its file, or what follows it in index order", () => {
+test("resumes a cursor at its file, or at the next file in index order if that one is gone", () => {
   const before = indexWith(1, "z", "/a", "b", "z", "/a/b", "c", "/a-", "d");
   const found = (after: PackedIndex): readonly string[] =>
     [1, 3, 5, 7, 9].map((block) => placeOf(after, blockAt(after, bookmarkAt(before, block))));
@@ -40,7 +43,10 @@ test("a bookmark finds its file, or what follows it in index order", () => {
   ]);
 });
 
-/** What is read in some rounds, with ever new versions. `isBusy`: a download runs at each answer, and in each other round. */
+/**
+ * Runs the scrubber while new versions keep arriving, and returns the positions that it reads. If `isBusy` is set, a
+ * download is running at every disk completion and in every other round.
+ */
 function readOf(isCached: boolean, isBusy: boolean, isInheriting = true): readonly string[] {
   const path = pathOf("a");
   const { node } = createRig({ limits: { scrubAfterMs: 0, scrubEveryMs: 1e9, scrubBlocks: 1 } });
@@ -66,15 +72,15 @@ function readOf(isCached: boolean, isBusy: boolean, isInheriting = true): readon
   return read.filter((each) => !each.includes("new"));
 }
 
-test("each old block is read once, however often versions come", () => {
+test("reads each unchanged block once, however often new versions arrive", () => {
   expect(readOf(true, false)).toEqual(["names", "/a 0", "/a 1", "/b 0", "/b 1"]);
   expect(readOf(true, true)).toEqual(["names", "/a 0", "/a 1", "/b 0", "/b 1"]);
 });
 
-test("an index that is not in memory is loaded with the names, and the reading goes on at its file", () => {
+test("reloads an uncached index with the directory check, and resumes at the same file", () => {
   expect(readOf(false, false).filter((each) => each !== "names")).toEqual(["/a 0", "/a 1", "/b 0", "/b 1"]);
 });
 
-test("the reading of a small image ends with its version, since a commit reads all of it", () => {
+test("stops scrubbing a small image when it is replaced, since the commit reads all of it", () => {
   expect(readOf(true, false, false)).toEqual(["names"]);
 });

@@ -1,4 +1,4 @@
-/** Vectors of the RFCs that everything stands on, against each implementation that we use. */
+/** Checks each of our CBOR, Ed25519 and BLAKE2b implementations against the test vectors of its RFC. */
 import { blake2b } from "@noble/hashes/blake2.js";
 import { createHash } from "node:crypto";
 import { readFileSync } from "node:fs";
@@ -21,7 +21,10 @@ const cbor = read("rfc8949.json") as {
   readonly appendixF: readonly { readonly kind: string; readonly hex: readonly string[] }[];
 };
 
-/** What the decoder gives for a meaning; 8 bytes of number are a bigint. */
+/**
+ * Converts a vector's JSON notation to the value that the decoder returns. If `wide` is set, 8-byte integers become
+ * bigints.
+ */
 function valueOf(meaning: unknown, wide: boolean): unknown {
   if (typeof meaning === "number") return wide && meaning > 0xffff_ffff ? BigInt(meaning) : meaning;
   if (Array.isArray(meaning)) return meaning.map((each) => valueOf(each, wide));
@@ -36,8 +39,8 @@ function valueOf(meaning: unknown, wide: boolean): unknown {
   return new Map(($map ?? []).map(([key, each]) => [valueOf(key, wide), valueOf(each, wide)]));
 }
 
-describe("RFC 8949, appendix A", () => {
-  test.each(cbor.appendixA)("$hex", (entry) => {
+describe("CBOR examples from RFC 8949, appendix A", () => {
+  test.each(cbor.appendixA)("decodes or rejects $hex as expected", (entry) => {
     const decoded = decodeCbor(bytes(entry.hex), "refuse");
     if ("refused" in entry) {
       expect(decoded).toMatchObject({ ok: false, code: entry.refused });
@@ -45,11 +48,12 @@ describe("RFC 8949, appendix A", () => {
     }
     if (!decoded.ok) throw new Error(decoded.code);
     expect(plain(decoded.value)).toEqual(valueOf(entry.meaning, true));
-    if (entry.rewritten === true || entry.hex === "1bffffffffffffffff") return; // open lengths; beyond what we send
+    // We never encode indefinite lengths or integers this large.
+    if (entry.rewritten === true || entry.hex === "1bffffffffffffffff") return;
     expect(hexOf(encodeCbor(valueOf(entry.meaning, false) as Cbor))).toBe(entry.hex);
   });
 
-  test("every kind of value that no message has is refused, and every other one is read", () => {
+  test("rejects only the value types that the protocol does not use", () => {
     const kinds = new Set(cbor.appendixA.map((entry) => ("why" in entry ? entry.why : "read")));
     expect([...kinds].toSorted((a, b) => (a < b ? -1 : 1))).toEqual([
       "a big number",
@@ -64,15 +68,15 @@ describe("RFC 8949, appendix A", () => {
   });
 });
 
-/** Views of a larger buffer compare by their bytes. */
+/** Copies buffer views recursively, so that values compare by their bytes alone. */
 function plain(value: unknown): unknown {
   if (value instanceof Uint8Array) return Uint8Array.from(value);
   if (Array.isArray(value)) return value.map(plain);
   return value instanceof Map ? new Map([...value].map(([key, each]) => [plain(key), plain(each)])) : value;
 }
 
-describe("RFC 8949, appendix F", () => {
-  test.each(cbor.appendixF)("$kind", ({ hex }) => {
+describe("malformed CBOR from RFC 8949, appendix F", () => {
+  test.each(cbor.appendixF)("rejects $kind", ({ hex }) => {
     for (const each of hex) expect([each, decodeCbor(bytes(each), "refuse").ok]).toEqual([each, false]);
   });
 });
@@ -81,8 +85,8 @@ const ed25519 = read("rfc8032.json") as {
   readonly cases: readonly Readonly<Record<"name" | "seed" | "public" | "message" | "signature", string>>[];
 };
 
-describe("RFC 8032, section 7.1", () => {
-  test.each(ed25519.cases)("$name", async (vector) => {
+describe("Ed25519 vectors from RFC 8032, section 7.1", () => {
+  test.each(ed25519.cases)("signs and verifies $name", async (vector) => {
     const [seed, message, signature] = [bytes(vector.seed), bytes(vector.message), bytes(vector.signature)];
     const key = parsePublicKey(bytes(vector.public));
     if (!key.ok) throw new Error(key.code);
@@ -107,7 +111,7 @@ const blake = read("rfc7693.json") as {
   };
 };
 
-/** The generator of RFC 7693, appendix E. */
+/** Generates test input as specified in RFC 7693, appendix E. */
 function sequence(length: number, seed: number): Uint8Array {
   const out = new Uint8Array(length);
   let a = Math.imul(0xdead4bad, seed);
@@ -121,14 +125,14 @@ function sequence(length: number, seed: number): Uint8Array {
   return out;
 }
 
-describe("RFC 7693", () => {
-  test("appendix A: BLAKE2b-512 of abc", () => {
+describe("BLAKE2b vectors from RFC 7693", () => {
+  test('computes the BLAKE2b-512 digest of "abc" from appendix A', () => {
     const { input, digest, digestBytes } = blake.abc;
     expect(hexOf(blake2b(bytes(input), { dkLen: digestBytes }))).toBe(digest);
     expect(createHash("blake2b512").update(bytes(input)).digest("hex")).toBe(digest);
   });
 
-  test("appendix E: the self-test, its last digest by each implementation of BLAKE2b-256", async () => {
+  test("passes the self-test of appendix E with each BLAKE2b-256 implementation", async () => {
     const { digestLengths, inputLengths, digest } = blake.selfTest;
     const all: Uint8Array[] = [];
     for (const dkLen of digestLengths) {

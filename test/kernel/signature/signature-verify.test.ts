@@ -1,3 +1,4 @@
+/** Tests Ed25519 signing and verification against vectors, and the rejection of malleable signatures and weak keys. */
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { parsePublicKey } from "../../../kernel/signature/public-key.ts";
@@ -15,22 +16,25 @@ function keyOf(hex: string) {
   return key.value;
 }
 
-test.each(vectors.cases)("$note: signed as in the vectors, verified by its key alone", (vector) => {
-  const payload = bytes(vector.signed_bytes);
-  const signatures = [bytes(vector.signature_test1), bytes(vector.signature_test2)];
-  for (const [at, { seed, public: pub }] of vectors.keys.slice(0, 2).entries()) {
-    expect(signWithSeed(bytes(seed), payload)).toEqual(signatures[at]);
-    for (const [other, signature] of signatures.entries())
-      expect(verifySignature(keyOf(pub), payload, signature)).toBe(at === other);
-  }
-  const changed = Uint8Array.from(payload);
-  changed[1] = (changed[1] ?? 0) ^ 1;
-  expect(verifySignature(keyOf(vectors.keys[0]?.public ?? ""), changed, signatures[0] ?? bytes(""))).toBe(
-    false,
-  );
-});
+test.each(vectors.cases)(
+  "reproduces the signatures of the vector $note, and verifies each only with its own key",
+  (vector) => {
+    const payload = bytes(vector.signed_bytes);
+    const signatures = [bytes(vector.signature_test1), bytes(vector.signature_test2)];
+    for (const [at, { seed, public: pub }] of vectors.keys.slice(0, 2).entries()) {
+      expect(signWithSeed(bytes(seed), payload)).toEqual(signatures[at]);
+      for (const [other, signature] of signatures.entries())
+        expect(verifySignature(keyOf(pub), payload, signature)).toBe(at === other);
+    }
+    const changed = Uint8Array.from(payload);
+    changed[1] = (changed[1] ?? 0) ^ 1;
+    expect(verifySignature(keyOf(vectors.keys[0]?.public ?? ""), changed, signatures[0] ?? bytes(""))).toBe(
+      false,
+    );
+  },
+);
 
-test("a signature of another length, or with S + L, is false and no throw", () => {
+test("rejects a signature of the wrong length or with a non-canonical S + L, without throwing", () => {
   const key = keyOf(vectors.keys[0]?.public ?? "");
   const payload = bytes(vectors.cases[0]?.signed_bytes ?? "");
   const good = bytes(vectors.cases[0]?.signature_test1 ?? "");
@@ -54,7 +58,7 @@ test.each([
   ["x = 0 with its sign set", `01${"00".repeat(30)}80`, null],
   ["not on the curve", `02${"00".repeat(31)}`, "bad_key"],
   ["31 bytes", "00".repeat(31), "bad_key"],
-])("key: %s is refused", (_, hex, code) => {
+])("rejects an invalid public key: %s", (_, hex, code) => {
   const key = parsePublicKey(bytes(hex));
   expect(key.ok).toBe(false);
   if (code !== null) expect(key).toMatchObject({ code });

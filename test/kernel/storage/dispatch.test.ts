@@ -1,3 +1,4 @@
+/** Tests the ordering and the per-path locking of disk requests. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import type { BlockHash, ImageId, OpId, UnixMs, VPath } from "../../../kernel/ids.ts";
@@ -59,7 +60,7 @@ function startAll(state: DispatchState): readonly number[] {
   return started;
 }
 
-test("blocks of one path run side by side, and a commit waits until they are done", () => {
+test("runs block writes to one path concurrently, and makes a commit wait for them", () => {
   const state = queued(write("/a/x"), write("/a/x"), commit("/a/x"), commit("/a/y"));
   expect(startAll(state)).toEqual([0, 1, 3]);
   finished(state, 0 as OpId);
@@ -68,11 +69,11 @@ test("blocks of one path run side by side, and a commit waits until they are don
   expect(startAll(state)).toEqual([2]);
 });
 
-test("reads go first", () => {
+test("starts reads before other requests", () => {
   expect(startAll(queued(commit("/a/y"), read("/a/x")))).toEqual([1, 0]);
 });
 
-test("nothing overtakes a commit that waits for the same path", () => {
+test("lets no request overtake a commit that is waiting for the same path", () => {
   const state = queued(write("/a/x"));
   expect(startAll(state)).toEqual([0]);
   enqueue(state, 1 as OpId, commit("/a/x"));
@@ -85,7 +86,7 @@ test("nothing overtakes a commit that waits for the same path", () => {
   expect(startAll(state)).toEqual([2, 3]);
 });
 
-test("a read that was asked for before a commit of its path runs before it, whatever both have waited for", () => {
+test("runs a read before a commit of the same path that was queued after it", () => {
   const state = queued(commit("/a/x"), read("/a/x"), commit("/a/x"), read("/a/x"));
   expect(startAll(state)).toEqual([0]);
   finished(state, 0 as OpId);
@@ -96,7 +97,7 @@ test("a read that was asked for before a commit of its path runs before it, what
   expect(startAll(state)).toEqual([3]);
 });
 
-test("counters are saved one after the other: what they are written to first has one name", () => {
+test("serialises saves of the transfer counters, which share one temporary file", () => {
   const none = { bytes: 0, blocks: 0 };
   const transfer = { fetched: none, reused: none, linked: none, served: none };
   const state = queued({ kind: "save_transfer", transfer }, { kind: "save_transfer", transfer });
@@ -105,13 +106,13 @@ test("counters are saved one after the other: what they are written to first has
   expect(startAll(state)).toEqual([1]);
 });
 
-test("a full queue refuses the newest", () => {
+test("rejects a new request when the queue is full", () => {
   const state = createDispatch();
   for (let op = 0; op < STORAGE_QUEUE_MAX; op++) enqueue(state, op as OpId, read("/a/x"));
   expect(enqueue(state, STORAGE_QUEUE_MAX as OpId, read("/a/x"))).toBe(false);
 });
 
-test("whatever the order of ends: what runs alone is alone on its path, and everything runs once", () => {
+test("runs every request once and every commit exclusively, in any completion order", () => {
   const request = fc.tuple(fc.constantFrom("/a/x", "/a/y"), fc.constantFrom(read, write, commit));
   let alone = 0;
   fc.assert(

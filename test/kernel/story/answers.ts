@@ -1,4 +1,7 @@
-/** How the disk, the verifier, a command of the operator and the other side of a connection answer a question of the server. */
+/**
+ * Builds the events with which the disk, the signature verifier, hooks and remote peers respond to the server under
+ * test.
+ */
 import type { Effect } from "../../../kernel/effect.ts";
 import type { Event } from "../../../kernel/event.ts";
 import type { Digest, UnixMs } from "../../../kernel/ids.ts";
@@ -19,10 +22,13 @@ type Image = Parameters<typeof stateOf>[0];
 export type Version = { readonly image: Image; readonly timestamp: number };
 
 const BYTES = { kind: "bytes", bytes: new Uint8Array() };
-/** The disk says the same of every tree of a large image. */
+/** File generations that the simulated disk returns for every tree of a large image. */
 const DESCENT = { ages: Uint8Array.of(200, 200), stamps: Float64Array.of(1) };
 
-/** Answers of the disk that have only defaults; the members are the options of `done`. */
+/**
+ * Default results of the disk requests that need no special handling. A story can override their fields as options of
+ * `done`.
+ */
 const PLAIN: Readonly<Record<string, Fields>> = {
   recover: { kind: "recovered", ...LAST_RUN, problems: [], complete: true },
   list_index_folders: { kind: "folders", folders: [] },
@@ -38,7 +44,10 @@ const PLAIN: Readonly<Record<string, Fields>> = {
   read_blocks: BYTES,
 };
 
-/** @param found  what the disk has, for `adopt` */
+/**
+ * Returns the event that completes `question` successfully.
+ * @param found The images on disk, which an `adopt` request returns.
+ */
 export function success(scene: Scene, question: Said, options: Fields, found: readonly FoundImage[]): Event {
   const { effect } = question;
   switch (effect.kind) {
@@ -77,7 +86,7 @@ export function success(scene: Scene, question: Said, options: Fields, found: re
   }
 }
 
-/** All that a disk can answer: the compiler misses none. */
+/** Every disk error code. The `Record` type makes the compiler reject an incomplete list. */
 const CODES: Record<Extract<DiskResult, { ok: false }>["code"], unknown> = {
   ...DISK_WORDS,
   block_hash_mismatch: null,
@@ -98,7 +107,10 @@ const CODES: Record<Extract<DiskResult, { ok: false }>["code"], unknown> = {
   unsupported: null,
 };
 
-/** `code` and `detail` are those of the disk; a command ends as `refused` or `failed`, and a response has only a text. */
+/**
+ * Returns the event that fails `question`. A disk request fails with `code` and `detail`. A hook ends as `failed` if
+ * `code` says so, and otherwise as `refused`. An RPC gets `code` as its error text.
+ */
 export function failure(question: Said, code: string, detail: string): Event {
   const { effect } = question;
   switch (effect.kind) {
@@ -120,7 +132,10 @@ export function failure(question: Said, code: string, detail: string): Event {
   }
 }
 
-/** The status page of the server that is asked, if it is one of these. `long=false`: its long pages are lost. */
+/**
+ * Responds to the oldest status page request, which fails unless its target is in `peers`. With `long=false`, the
+ * peer's large responses are lost.
+ */
 export function pageFor(scene: Scene, peers: ReadonlyMap<unknown, unknown>): Event {
   const { op, address, path } = scene.take("http_get").effect as Extract<Effect, { kind: "http_get" }>;
   const machine = [...peers.keys()].find((each) => addressOf(Number(`0x${String(each)}`)) === address);
@@ -134,14 +149,17 @@ export function pageFor(scene: Scene, peers: ReadonlyMap<unknown, unknown>): Eve
 
 const digests = new Map<string, Digest>();
 
-/** Of a listing. A peer says it in every round, and hashing takes longer than a step of the server. */
+/**
+ * Returns the digest of a listing. It is cached because peers gossip it in every round, and hashing is slower than a
+ * server step.
+ */
 export function digestOf(versions: Fields): Digest {
   const key = JSON.stringify(versions);
   if (!digests.has(key)) digests.set(key, digestOfListing(listingOf(versions)));
   return digests.get(key)!;
 }
 
-/** Of `a=A@0 b=B@1`. `v1..300=A@0` stands for 300 names. */
+/** Builds a listing from options such as `a=A@0 b=B@1`. `v1..300=A@0` expands to 300 names. */
 function listingOf(versions: Fields): Listing {
   return Object.entries(versions as Record<string, Version>).flatMap(([name, { image, timestamp }]) => {
     const [stem = "", count] = name.split("1..");
@@ -229,7 +247,7 @@ function diskValue(
   }
 }
 
-/** A story knows a stage only by its name. */
+/** Replaces a stage's name in the story, such as `stage-B`, with the real tag that the server generated. */
 function withStage({ stages }: Scene, image: FoundImage): FoundImage {
   const [stage] = [...stages].find(([, name]) => name === image.promised?.stage) ?? [];
   return image.promised === null || stage === undefined

@@ -1,4 +1,4 @@
-/** The commands of stories. docs/dev/testing.md has their table. */
+/** Implements the commands of `.story` files. docs/dev/testing.md lists them. */
 import { DEFAULT_LIMITS, DEFAULT_SETTINGS, type ServerSettings } from "../../../kernel/config.ts";
 import { byEvent } from "../../../kernel/hook-events.ts";
 import type { Event, Space } from "../../../kernel/event.ts";
@@ -29,16 +29,16 @@ import { type Arguments, type Fields, filled, known, parseArguments } from "./no
 import { Scene } from "./scene.ts";
 import { TOPICS } from "./topics.ts";
 
-/** What lasts for a whole story, also when it starts another server. */
+/** State that lasts for a whole story, even if the story starts several servers. */
 export type Story = {
   scene: Scene;
-  /** What `has` has put on the disk. The next `start`, or the next `done adopt`, finds it. */
+  /** Images that `has` has put on the disk. The next `start` or `done adopt` finds them. */
   readonly disk: FoundImage[];
   readonly lines: string[];
-  /** Runs commands. */
+  /** Runs a line of story commands. */
   readonly run: (text: string) => void;
 };
-/** `body`: the commands behind a colon, of `repeat`, `every` and `always`. */
+/** `body` holds the commands after the colon of `repeat`, `every` and `always`. */
 type Command = (story: Story, given: Arguments, body: string) => void;
 
 const { configHash: _, key: __, ...DIRECTORY } = directoryOf("site");
@@ -46,7 +46,7 @@ const HOOKS = { ...byEvent(() => null), keepVersions: 0 };
 const SIGNATURES = [new Uint8Array(64).fill(9)];
 const AT = { path: pathOf("a"), image: undefined };
 
-/** What a story can send, with the defaults of its members. */
+/** The requests that a story can send, with default values for their fields. */
 const REQUESTS: Readonly<Record<string, Fields>> = {
   GetBaseDir: { path: "/site" },
   GetIndex: { image: undefined, hint: null },
@@ -68,7 +68,7 @@ const GOSSIP: Readonly<Record<string, Fields>> = {
 };
 
 export const COMMANDS: Readonly<Record<string, Command>> = {
-  // The server and its files
+  // Commands that control the server and its files.
   has({ disk }, { words: [name, version], options }) {
     const { again, promised, ...more } = filled(
       {
@@ -169,10 +169,10 @@ export const COMMANDS: Readonly<Record<string, Command>> = {
   },
   stop: bare(({ scene }) => feed(scene, { kind: "stop" })),
 
-  // Clients and peers
+  // Commands that act as clients and peers.
   connect({ scene }, { words: [name], options }) {
     const { from, offer } = filled({ from: null, offer: undefined as string | undefined }, options);
-    const conn = (1_000 * Number(String(name).slice(1))) as ConnId; // far from the numbers that the server gives
+    const conn = (1_000 * Number(String(name).slice(1))) as ConnId; // Avoids the IDs that the server allocates.
     const address = from === null ? ("10.9.9.9:40000" as Address) : addressOf(numberOf(from));
     scene.conns.set(String(name), conn);
     feed(scene, {
@@ -270,7 +270,7 @@ export const COMMANDS: Readonly<Record<string, Command>> = {
       while (scene.isOpen(topic)) feed(scene, success(scene, scene.take(topic), options, []));
   },
 
-  // Answers to the server's questions
+  // Commands that respond to the server's pending requests.
   done({ scene, disk }, { words, options }) {
     for (const [at, topic] of words.entries())
       feed(
@@ -295,7 +295,7 @@ export const COMMANDS: Readonly<Record<string, Command>> = {
     else scene.always.set(topicOf(topic), () => run(body));
   }),
 
-  // Time
+  // Commands that advance time.
   wait({ scene }, { words: [time], options }) {
     const { step, until } = filled({ step: 1_000, until: null }, options);
     const ms = amountOf(time);
@@ -319,7 +319,7 @@ export const COMMANDS: Readonly<Record<string, Command>> = {
     for (let nth = 1; nth <= amountOf(times); nth++) run(body.replaceAll("%", String(nth)));
   }),
 
-  // What the story shows
+  // Commands that select the story's output.
   watch({ scene }, { words, options }) {
     const topics = [...words.map((topic) => [topic, []] as const), ...Object.entries(options)];
     scene.watched = new Map(
@@ -350,7 +350,7 @@ export const COMMANDS: Readonly<Record<string, Command>> = {
   }),
 };
 
-/** A command without options. */
+/** Wraps a command so that it rejects all options. */
 function bare(command: Command): Command {
   return (story, given, body) => {
     filled({}, given.options);
@@ -384,13 +384,13 @@ function only<Defaults extends Fields>(defaults: Defaults, options: Fields): Par
   ) as Partial<Defaults>;
 }
 
-/** A client connects when a story first names it. */
+/** Returns a client's connection, opening it when the story first names the client. */
 function connOf({ scene, run }: Story, name: unknown): ConnId {
   if (!scene.conns.has(String(name))) run(`connect ${String(name)}`);
   return scene.conns.get(String(name))!;
 }
 
-/** `check=lint` is a hook that runs the program `lint`. */
+/** Builds the server settings. For example, `check=lint` configures a check hook that runs `lint`. */
 function settingsOf(options: Fields): ServerSettings {
   const { keepVersions, ...programs } = { ...HOOKS, ...options };
   const hook = (program: string | null) =>
@@ -398,14 +398,17 @@ function settingsOf(options: Fields): ServerSettings {
   return { ...DEFAULT_SETTINGS, everywhere: { ...byEvent((event) => hook(programs[event])), keepVersions } };
 }
 
-/** The way back of a canary release gets a signature. */
+/** Builds a canary plan, and adds a signature to its pre-signed rollback. */
 function planOf(plan: unknown): Fields {
   if (plan === undefined) return {};
   const { steps, retreat } = filled({ steps: [], retreat: null as Version | null }, plan as Fields);
   return { canary: { steps, retreat: retreat === null ? null : { ...retreat, signatures: SIGNATURES } } };
 }
 
-/** A member of a page. A list gives that member of each entry, or the entry of that name; `keys` and `length` are what they say. */
+/**
+ * Selects a field of a status page by its dotted path. On an array, a path element selects the entry with that name, or
+ * else that field of every entry. `keys` returns an object's keys, and `length` an array's length.
+ */
 function pick(value: unknown, [name, ...rest]: readonly string[]): unknown {
   if (name === undefined || value === null) return value;
   if (name === "keys") return Object.keys(value as Fields);

@@ -1,11 +1,11 @@
 /**
- * Values as stories write and print them: `A` is an image, `@5s` a time after the start, `A@5` a version, `n1` a server,
- * `2min` and `8MiB` are numbers, `0..3` is `[0 1 2]`, and `{name=value}` is a record.
+ * Parses and prints the value notation of `.story` files: `A` is an image, `@5s` a time after the start, `A@5` a
+ * version, `n1` a server, `2min` and `8MiB` are numbers, `0..3` is `[0 1 2]`, and `{name=value}` is a record.
  */
 import { imageOf, machineOf, WALL } from "../rig.ts";
 
 export type Fields = Readonly<Record<string, unknown>>;
-/** What follows the name of a command: words by their position, and options as `name=value`. */
+/** A command's arguments: positional words, and options written as `name=value`. */
 export type Arguments = { readonly words: readonly unknown[]; readonly options: Fields };
 
 const TIMES = { d: 86_400_000, h: 3_600_000, min: 60_000, s: 1_000, ms: 1 };
@@ -48,7 +48,10 @@ function word(text: string): unknown {
   return UNITS[unit] === undefined ? text : Number(amount) * UNITS[unit];
 }
 
-/** The options in the place of their defaults. A list stands for bytes, a number for so many zeros, and a record for a map. */
+/**
+ * Overrides `defaults` with `options`, and rejects unknown names and wrong types. If the default is a byte array, a
+ * list gives its bytes and a number gives that many zeros. If the default is a map, a record gives its entries.
+ */
 export function filled<Defaults extends Fields>(defaults: Defaults, options: Fields): Defaults {
   const typed = Object.entries(options).map(([name, value]) => {
     const usual = defaults[known("option", name, Object.keys(defaults))];
@@ -60,7 +63,7 @@ export function filled<Defaults extends Fields>(defaults: Defaults, options: Fie
   return { ...defaults, ...Object.fromEntries(typed) };
 }
 
-/** Refuses a mistyped name, and tells the names that exist. */
+/** Returns `name` if it is one of `names`. Otherwise throws an error that lists the valid names. */
 export function known<Name extends string>(what: string, name: unknown, names: readonly Name[]): Name {
   if (names.includes(name as Name)) return name as Name;
   throw new Error(`there is no ${what} "${String(name)}"; there are: ${names.join(", ") || "none"}`);
@@ -71,7 +74,10 @@ export function printTime(ms: number): string {
   return `${ms / size}${unit}`;
 }
 
-/** @param names  of values that the server has made up, such as stages */
+/**
+ * Formats a value in story notation.
+ * @param names Readable names for values that the server generated, such as stage tags.
+ */
 export function print(value: unknown, names: ReadonlyMap<unknown, string>): string {
   if (typeof value === "string") return names.get(value) ?? printText(value);
   if (typeof value === "number" && value > WALL / 2 && value < WALL * 2)

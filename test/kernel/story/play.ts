@@ -1,20 +1,26 @@
-/** Plays the text of stories: a title, commands, `----`, and below it, indented, what came out. */
+/**
+ * Interpreter for `.story` files. Each story consists of a title, commands, a `----` line, and the indented output of
+ * those commands.
+ */
 import { COMMANDS, type Story } from "./commands.ts";
 import { known, parseArguments } from "./notation.ts";
 import type { Scene } from "./scene.ts";
 
 const RULE = "----";
 const INDENT = "  ";
-/** A command ends at a semicolon. One that ends at a colon takes the rest of the line as its body. */
+/** A command ends at a semicolon. If it ends at a colon instead, the rest of the line is its body. */
 const COMMAND = /^\s*([^\s;:]*)((?:"[^"]*"|[^;:"]|:\S)*)([;:]?)(.*)$/;
 
-/** Their words are topics and members, some of which have the name of a command. */
+/**
+ * Commands whose arguments are topics and fields. An argument that looks like a command does not indicate a missing
+ * semicolon here.
+ */
 const SHOWS = ["watch", "open", "count", "page"];
 
-/** `first`: the number of its first line in the file. */
+/** A story, or the preface of a file. `first` is the line number at which it starts. */
 export type Part = { readonly first: number; readonly lines: readonly string[] };
 
-/** The lines before the first title, then each story with its title. */
+/** Splits a file into its preface (the lines before the first title) and its stories. */
 export function partsOf(text: string): readonly Part[] {
   let next = 1;
   const parts = text.split(/\r?\n(?=# )/).map((part) => {
@@ -25,7 +31,10 @@ export function partsOf(text: string): readonly Part[] {
   return text.startsWith("# ") ? [{ first: 1, lines: [] }, ...parts] : parts;
 }
 
-/** The lines of a story, with what comes out now. `preface` has the definitions of its file. */
+/**
+ * Runs a story, and returns its lines with the recorded output replaced by the actual output. `preface` holds the
+ * file's `define` lines.
+ */
 export function play(file: string, preface: Part, part: Part): readonly string[] {
   const story = player();
   const replay = ({ first, lines }: Part): readonly string[] =>
@@ -46,7 +55,10 @@ export function play(file: string, preface: Part, part: Part): readonly string[]
   return lines;
 }
 
-/** A story after these commands: also for tests in TypeScript, which look into its server. */
+/**
+ * Creates a story interpreter and runs `commands` in it. TypeScript tests also use this to set up a server that they
+ * then inspect.
+ */
 export function player(...commands: readonly string[]): Story {
   const defined = new Map<string, string>();
   let scene: Scene | null = null;
@@ -84,7 +96,7 @@ export function player(...commands: readonly string[]): Story {
   return story;
 }
 
-/** Equal lines in a row stand once. */
+/** Collapses consecutive identical lines into one line with a count. */
 function counted(lines: readonly string[]): readonly string[] {
   if (lines.length === 0) return ["nothing"];
   return lines.flatMap((line, at) => {

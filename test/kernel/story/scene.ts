@@ -1,4 +1,4 @@
-/** The server of a story: what it has asked and still waits for, and the lines that the story watches. */
+/** Harness around the server in a story: tracks its pending requests, and prints the effects that the story watches. */
 import type { ConnId } from "../../../kernel/ids.ts";
 import { problemRows } from "../../../kernel/status.ts";
 import type { Rig } from "../rig.ts";
@@ -8,25 +8,28 @@ import { groupOf, PACKETS, type Said, saidBy, subjectOf } from "./topics.ts";
 const QUESTIONS = new Set(["disk", "verify", "digest", "run_hook", "dial", "http_get"]);
 
 export class Scene {
-  /** Questions of the server without an answer, the oldest first. */
+  /** The server's requests that have no response yet, oldest first. */
   open: Said[] = [];
-  /** Topics, each with the members that are printed. */
+  /** The watched topics, each with the fields to print. */
   watched = new Map<string, readonly string[]>();
-  /** Answers that are given at once, by topic. */
+  /** Automatic responses by topic, as set by `always`. */
   readonly always = new Map<string, () => void>();
-  /** What happens again and again while time passes. */
+  /** Commands that run periodically while time passes, as set by `every`. */
   routine: { readonly everyMs: number; readonly run: () => void } | null = null;
-  /** Null outside a `wait`. */
+  /** Time elapsed in the current `wait`, or null outside one. */
   waitedMs: number | null = null;
-  /** Connections by their names: `c2` of a client, `n1` of a peer that the server has dialled. */
+  /** Connections by name, such as `c2` for a client or `n1` for a peer that the server dialled. */
   readonly conns = new Map<string, ConnId>();
-  /** Path and image of each request that a client has sent; the id of a request is its position, from 1 on. */
+  /** Path and image of each request that a client has sent. A request's ID is its position, starting at 1. */
   readonly requests: Fields[] = [];
-  /** Of each image, as the disk has told it. */
+  /** Block count of each image, as the simulated disk last reported it. */
   readonly blocks = new Map<unknown, number>();
-  /** A stage is named after its image: `stage-A`, and the second of the same image `stage-A2`. */
+  /**
+   * Readable names of stages, derived from their images: `stage-A`, then `stage-A2` for a second stage of the same
+   * image.
+   */
   readonly stages = new Map<unknown, string>();
-  /** How many effects of each topic there were, but for gossip. */
+  /** Number of effects so far by topic. Gossip is counted only while it is watched. */
   readonly counts = new Map<string, number>();
   #problems = new Map<string, string>();
   readonly rig: Rig;
@@ -45,10 +48,11 @@ export class Scene {
     return print(value, this.stages);
   }
 
-  /** Takes in the effects since the last call, and gives the answers that are always given. */
+  /** Processes the effects since the last call, and sends any automatic responses. */
   listen(): void {
     for (const effect of this.rig.all.splice(0)) {
-      if (effect.kind === "send_datagram" && !PACKETS.some((topic) => this.watched.has(topic))) continue; // most effects, and slow to decode
+      // Skip unwatched gossip, which makes up most effects and is slow to decode.
+      if (effect.kind === "send_datagram" && !PACKETS.some((topic) => this.watched.has(topic))) continue;
       const said = saidBy(effect, (other) => this.#nameOf(other));
       this.counts.set(said.topic, (this.counts.get(said.topic) ?? 0) + 1);
       const isQuestion =
@@ -66,7 +70,7 @@ export class Scene {
     this.listen();
   }
 
-  /** The oldest open question of a topic, which is answered now. */
+  /** Removes and returns the oldest pending request of a topic, so that the caller can respond to it. */
   take(topic: unknown): Said {
     const at = this.open.findIndex((each) => each.topic === topic);
     if (at >= 0) return this.open.splice(at, 1)[0]!;

@@ -1,4 +1,4 @@
-/** A mistake in a story fails with its place and with the words that exist. */
+/** Tests the story interpreter, in particular that an error names its line and lists the valid alternatives. */
 import { expect, test } from "vitest";
 import { partsOf, play } from "./play.ts";
 
@@ -7,13 +7,13 @@ function played(text: string): string {
   return play("x.story", preface!, story!).join("\n");
 }
 
-test("the output of before is replaced, and all else stays", () => {
+test("replaces the recorded output and preserves all other lines", () => {
   expect(played("begun; watch put_promise\nupload a A@5 // why\n----\n  old\n")).toBe(
     "# a title\nbegun; watch put_promise\nupload a A@5 // why\n----\n  disk put_promise /site/a A@5\n",
   );
 });
 
-test("a file may begin with a title, and have the line ends of Windows", () => {
+test("parses a file that starts with a title and has CRLF line endings", () => {
   expect(partsOf("# one\r\nstart\r\n# two\r\n")).toEqual([
     { first: 1, lines: [] },
     { first: 1, lines: ["# one", "start"] },
@@ -41,6 +41,6 @@ test.each([
   ["begun; gossip n1 watching=[/site/a", /a closing bracket is missing$/],
   ["watch disk", /`start` comes first$/],
   ["begun; open", /^x.story:3: a story ends with ----/],
-])("%j is refused", (text, words) => {
+])("rejects the invalid story %j", (text, words) => {
   expect(() => played(text)).toThrow(words);
 });

@@ -1,4 +1,4 @@
-/** Makes a test of each story of a file. vitest.config.ts loads a `.story` file as a call of `tell`. */
+/** Registers each story of a file as a test. vitest.config.ts loads a `.story` file as a call to `tell`. */
 import { readFileSync, writeFileSync } from "node:fs";
 import { relative } from "node:path";
 import { afterAll, expect, test } from "vitest";
@@ -15,7 +15,7 @@ export function tell(path: string): void {
       const lines = play(file, parts[0]!, part);
       if (expect.getState().snapshotState.snapshotUpdateState === "all") written[at] = lines;
       const line = part.first + lines.findIndex((each, nth) => each !== part.lines[nth]);
-      expect(lines.join("\n"), `${file}:${line}: something else came out; -u writes it down`).toBe(
+      expect(lines.join("\n"), `${file}:${line}: the output differs; run with -u to record it`).toBe(
         written[at]?.join("\n"),
       );
     });

@@ -1,4 +1,4 @@
-/** What a story can watch, and the line that each effect of the server becomes. */
+/** Defines the topics that a story can watch, and decodes the server's effects into output lines. */
 import type { Effect } from "../../../kernel/effect.ts";
 import { LOG_EVENTS } from "../../../kernel/log-events.ts";
 import type { DiskRequest } from "../../../kernel/storage/request.ts";
@@ -7,7 +7,7 @@ import type { GossipMessage } from "../../../kernel/wire/packet.ts";
 import { sentFrames, sentPackets } from "../rig.ts";
 import type { Fields } from "./notation.ts";
 
-/** An effect with its bytes decoded. `id`: of a request on a connection, or of its response. */
+/** An effect with its payload decoded. `id` is the RPC ID if the effect is a request, or a response to an upload. */
 export type Said = {
   readonly topic: string;
   readonly head: string;
@@ -21,7 +21,7 @@ type Named<Name> = Extract<DiskRequest | Effect, { kind: Name }> | Extract<Messa
 type MemberOf<Union> = Union extends unknown ? keyof Union : never;
 type Topic = DiskRequest["kind"] | Effect["kind"] | Message["type"];
 
-/** The members that a story may ask for, beside path and image. The compiler compares them with the kernel's types. */
+/** The fields that a story may watch, besides path and image. The compiler checks them against the kernel's types. */
 const MEMBERS = {
   recover: [],
   adopt: ["root"],
@@ -96,11 +96,11 @@ export const TOPICS: Readonly<Record<string, readonly string[]>> = {
       [...row.members, ...("optional" in row ? row.optional : [])],
     ]),
   ),
-  answer: ["hosts"], // to an upload
-  receipts: [], // ReceivedImage and AbortedImage
-  disk: [], // every request but `save_time`
-  log: [], // every line
-  problems: ["what"], // of the status page, when they begin, change and end
+  answer: ["hosts"], // The response to an upload.
+  receipts: [], // ReceivedImage and AbortedImage.
+  disk: [], // Every disk request except `save_time`.
+  log: [], // Every log line.
+  problems: ["what"], // Status page problems as they start, change and end.
 };
 
 export const PACKETS = [
@@ -113,14 +113,19 @@ export const PACKETS = [
   "ConfigSync",
 ];
 
-/** The wider topic that has this line, too. */
+/**
+ * Returns the broader topic (`receipts`, `log` or `disk`) that includes this effect, or else the effect's own topic.
+ */
 export function groupOf({ topic, effect }: Said): string {
   if (topic === "ReceivedImage" || topic === "AbortedImage") return "receipts";
   if (effect.kind === "trace") return "log";
   return effect.kind === "disk" && topic !== "save_time" ? "disk" : topic;
 }
 
-/** @param nameOf  of a connection or an address */
+/**
+ * Decodes an effect for printing.
+ * @param nameOf Returns the story's name for a connection or an address.
+ */
 export function saidBy(effect: Effect, nameOf: (other: number | string) => string): Said {
   const said = (topic: string, head: string, fields: Fields): Said => ({ topic, head, fields, effect });
   switch (effect.kind) {
@@ -155,7 +160,10 @@ export function saidBy(effect: Effect, nameOf: (other: number | string) => strin
   }
 }
 
-/** What every line tells, where the effect has it: the path, the image or version, and the reason. */
+/**
+ * Returns the values that every output line includes if the effect has them: the path, the image or version, and the
+ * reason.
+ */
 export function subjectOf({ fields }: Said): readonly unknown[] {
   const { place, path, key, state, image, reason } = fields as Fields & { place?: Fields };
   const name = place?.["path"] ?? path ?? (fields["kind"] === "adopt" ? key : null);

@@ -1,4 +1,6 @@
-/** Which datagrams a server believes, by its mode and by what their senders have proved. */
+/**
+ * Tests which datagrams a server accepts, depending on its security mode and on whether the sender has authenticated.
+ */
 import { expect, test } from "vitest";
 import type { ConnId, MachineId } from "../../../kernel/ids.ts";
 import { SEAL_BYTES } from "../../../kernel/security.ts";
@@ -7,7 +9,7 @@ import { hasOffer } from "../../../kernel/wire/seal-offer.ts";
 import { addressOf, machineOf, NOTHING, type Rig, sentPackets } from "../rig.ts";
 import { isHeard, K1, K2, peerOf, sealedTo, securityOf, serverIn } from "./peer.ts";
 
-test("a sealed datagram of an unknown run counts for nothing until the run has answered", () => {
+test("ignores sealed datagrams from an unknown incarnation until it responds to a challenge", () => {
   const rig = serverIn("closed");
   const peer = peerOf(rig, 1);
   const [reply] = sealedTo(peer.send(), 1);
@@ -18,7 +20,7 @@ test("a sealed datagram of an unknown run counts for nothing until the run has a
   expect(isHeard(rig, 1)).toBe(true);
 });
 
-test("a datagram with another number proves nothing", () => {
+test("does not authenticate a peer that echoes the wrong nonce", () => {
   const rig = serverIn("closed");
   const peer = peerOf(rig, 1);
   peer.send();
@@ -26,7 +28,7 @@ test("a datagram with another number proves nothing", () => {
   expect(isHeard(rig, 1)).toBe(false);
 });
 
-test("a run that has answered is challenged again at another address", () => {
+test("challenges an authenticated incarnation again when it sends from another address", () => {
   const rig = serverIn("closed");
   const peer = peerOf(rig, 1);
   peer.prove();
@@ -35,10 +37,10 @@ test("a run that has answered is challenged again at another address", () => {
   expect(rig.node.gossip.view.listed.get(addressOf(2))?.occupant).toBeNull();
 });
 
-test("a datagram counts once, also when later ones have overtaken it", () => {
+test("accepts each sequence number once, even out of order", () => {
   const rig = serverIn("closed");
   const peer = peerOf(rig, 1);
-  peer.prove(); // with the datagrams 1 and 2
+  peer.prove(); // This uses sequence numbers 1 and 2.
   const { refused } = rig.node.trust;
   const repeated = (count: number): boolean => {
     const before = refused.repeated;
@@ -50,7 +52,7 @@ test("a datagram counts once, also when later ones have overtaken it", () => {
   expect([50, 199, 160, 200].map(repeated)).toEqual([true, true, true, false]);
 });
 
-test("what was recorded before an answer counts for nothing afterwards", () => {
+test("rejects a replayed datagram that predates the challenge response", () => {
   const rig = serverIn("closed");
   const peer = peerOf(rig, 1);
   const [reply] = sealedTo(peer.send({ count: 50 }), 1);
@@ -60,23 +62,23 @@ test("what was recorded before an answer counts for nothing afterwards", () => {
   expect(isHeard(rig, 1)).toBe(false);
 });
 
-test("a late number is answered, since an answer may have overtaken it", () => {
+test("responds to a challenge in a late datagram, which the peer's own response may have overtaken", () => {
   const rig = serverIn("closed");
   const peer = peerOf(rig, 1);
-  peer.prove(); // with the datagrams 1 and 2
+  peer.prove(); // This uses sequence numbers 1 and 2.
   const replies = sealedTo(peer.send({ count: 1, ask: "22".repeat(8) }), 1);
   expect(replies.map(({ ask, answer }) => [ask, answer])).toEqual([[null, "22".repeat(8)]]);
   expect(rig.node.trust.refused.repeated).toBe(1);
 });
 
-test("a server does not answer its own numbers, so that none of its datagrams can be turned against it", () => {
+test("does not respond to its own challenge when it is reflected back", () => {
   const rig = serverIn("closed");
   const [reply] = sealedTo(peerOf(rig, 1).send(), 1);
   const mirrored = peerOf(rig, 2, "own run").send({ ask: reply?.ask as string, message: null });
   expect(sealedTo(mirrored, 2)).toEqual([]);
 });
 
-test("a datagram for another server counts for nothing", () => {
+test("ignores a datagram that is addressed to another server", () => {
   const rig = serverIn("closed");
   const peer = peerOf(rig, 1);
   peer.prove();
@@ -89,7 +91,7 @@ test("a datagram for another server counts for nothing", () => {
   expect(envelope?.receiver).toBe(receiverOf(machineOf(1)));
 });
 
-test("datagrams for another server make no late one too old", () => {
+test("does not advance the replay window for datagrams addressed to another server", () => {
   const rig = serverIn("closed");
   const peer = peerOf(rig, 1);
   peer.prove();
@@ -98,7 +100,7 @@ test("datagrams for another server make no late one too old", () => {
   expect(isHeard(rig, 1)).toBe(true);
 });
 
-test("numbers for one address go out once a second, and the first one stays valid", () => {
+test("challenges an address at most once a second, and reuses the same nonce", () => {
   const rig = serverIn("closed");
   const peer = peerOf(rig, 1);
   const asked = () => sealedTo(peer.send(), 1).map(({ ask }) => ask);
@@ -108,7 +110,7 @@ test("numbers for one address go out once a second, and the first one stays vali
   expect(asked()).toEqual([first]);
 });
 
-test("addresses that are not listed cause a bounded number of datagrams in a round", () => {
+test("limits the replies to unlisted addresses in each round", () => {
   const rig = serverIn("closed");
   const causes = (): number => {
     let sent = 0;
@@ -124,7 +126,7 @@ test("addresses that are not listed cause a bounded number of datagrams in a rou
   expect(causes()).toBeGreaterThan(0);
 });
 
-test("a closed server drops datagrams in plain and sends none", () => {
+test("neither accepts nor sends plaintext in closed mode", () => {
   const rig = serverIn("closed");
   rig.gossip(1, NOTHING);
   expect(isHeard(rig, 1)).toBe(false);
@@ -137,7 +139,7 @@ test("a closed server drops datagrams in plain and sends none", () => {
     expect(effect).toMatchObject(effect.kind === "send_datagram" ? { sealed: true } : { tls: true });
 });
 
-test("a mixed server speaks in plain with a peer until that has proved a key, and then sealed alone", () => {
+test("uses plaintext with a peer in mixed mode until it authenticates, and only sealed datagrams afterwards", () => {
   const rig = serverIn("mixed");
   const sentTo = (peer: number) =>
     rig
@@ -160,7 +162,7 @@ test("a mixed server speaks in plain with a peer until that has proved a key, an
   expect(isHeard(rig, 2)).toBe(true);
 });
 
-test("a mixed server answers the offer to seal with a number, and nothing else in plain", () => {
+test("sends a sealed challenge in mixed mode only in reply to an offer to seal", () => {
   const rig = serverIn("mixed");
   expect(sealedTo(rig.gossip(1, NOTHING), 1)).toEqual([]);
   const offer = rig.all.find((each) => each.kind === "send_datagram" && hasOffer(each.bytes));
@@ -171,7 +173,7 @@ test("a mixed server answers the offer to seal with a number, and nothing else i
   expect(sealedTo(rig.feed({ kind: "datagram", from: addressOf(2), bytes }), 2)).toEqual([]);
 });
 
-test("connections use TLS where a peer has proved a key", () => {
+test("uses TLS only for peers that have authenticated", () => {
   const rig = serverIn("mixed");
   peerOf(rig, 1).prove();
   rig.gossip(2, NOTHING);
@@ -187,7 +189,7 @@ test("connections use TLS where a peer has proved a key", () => {
   );
 });
 
-test("sealed packets fit into a frame of the network, with any number of directories", () => {
+test("keeps sealed packets within 1,400 bytes, however many directories there are", () => {
   const keys = Array.from({ length: 60 }, (_, at) => `directory-${at}`.padEnd(60, "x"));
   const sizes = (rig: Rig): readonly number[] =>
     rig.all.flatMap((each) =>
@@ -201,7 +203,7 @@ test("sealed packets fit into a frame of the network, with any number of directo
   }
 });
 
-test("in mode open nothing is sealed, and a sealed datagram counts for nothing", () => {
+test("seals nothing in open mode, and ignores sealed datagrams", () => {
   const rig = serverIn("open", { security: { mode: "open", keys: [] } });
   peerOf(rig, 1).send();
   expect(isHeard(rig, 1)).toBe(false);

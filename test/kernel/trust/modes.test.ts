@@ -1,4 +1,6 @@
-/** A new server follows closed servers, and modes that differ for a day are a problem. */
+/**
+ * Tests that a new server adopts closed mode from its peers, and that a mode mismatch becomes a problem after a day.
+ */
 import { expect, test } from "vitest";
 import type { Effect } from "../../../kernel/effect.ts";
 import type { KeyedMode } from "../../../kernel/security.ts";
@@ -18,7 +20,9 @@ function newServer(): Rig {
   return rig;
 }
 
-/** Answers the open questions for the mode of a peer; null: no answer. False when there was none. */
+/**
+ * Responds to the pending requests for a peer's mode; a null `mode` makes them fail. Returns false if none was pending.
+ */
 function answer(rig: Rig, peer: number, mode: KeyedMode | null, run = "other"): boolean {
   const { waiting } = rig.node.life.operations;
   const body = mode === null ? null : new TextEncoder().encode(JSON.stringify({ run, security: { mode } }));
@@ -34,7 +38,7 @@ function answer(rig: Rig, peer: number, mode: KeyedMode | null, run = "other"): 
   return open.length > 0;
 }
 
-/** No server has answered at its start. */
+/** Returns a new server that reached none of its peers at start-up. */
 function alone(): Rig {
   const rig = newServer();
   for (const peer of [1, 2]) answer(rig, peer, null);
@@ -42,7 +46,7 @@ function alone(): Rig {
   return rig;
 }
 
-test("a new server says nothing in plain before it has asked the others, and is closed if one of them is", () => {
+test("a new server sends no plaintext before querying its peers, and becomes closed if any of them is", () => {
   const rig = newServer();
   rig.wait(1_000);
   answer(rig, 1, "mixed");
@@ -52,7 +56,7 @@ test("a new server says nothing in plain before it has asked the others, and is 
   expect(kindsOf(rig.feed({ kind: "security_changed", security: securityOf("closed") }))).toEqual(["ready"]);
 });
 
-test("a new server waits for the names of its peer list, and three seconds at most", () => {
+test("a new server waits up to three seconds for its peer names to resolve", () => {
   const rig = newServer();
   const peers = [1, 2].map((peer) => ({ address: addressOf(peer), name: `n${peer}` }));
   rig.feed({ kind: "peers_resolved", peers, isPartial: true });
@@ -60,15 +64,15 @@ test("a new server waits for the names of its peer list, and three seconds at mo
   expect(kindsOf(rig.wait(2_000))).toEqual([]);
   expect(kindsOf(rig.wait(1_500))).toContain("ready");
   rig.wait(1_500);
-  expect(settledIn(rig)).toEqual([]); // the server without an address may be closed
+  expect(settledIn(rig)).toEqual([]); // The unresolved peer might be in closed mode.
 });
 
-test("a new server takes no datagram of a closed server that comes later, and follows it", () => {
+test("a new server adopts closed mode from a peer that appears later, before accepting its gossip", () => {
   const rig = alone();
   const peer = peerOf(rig, 1);
   peer.mode = "closed";
   peer.send();
-  expect(settledIn(rig)).toEqual([]); // it may have been recorded
+  expect(settledIn(rig)).toEqual([]); // An unauthenticated datagram could be a replay.
   rig.wait(1_000);
   peer.prove();
   peer.send();
@@ -79,7 +83,7 @@ test.each([
   ["closed", false, "closed"],
   ["mixed", true, undefined],
 ] as const)(
-  "a server of an older release is asked before its datagrams count: %s",
+  "a new server queries an older release for its mode before accepting its gossip: %s",
   (mode, counts, settled) => {
     const rig = alone();
     rig.wait(1_000);
@@ -94,14 +98,14 @@ test.each([
   },
 );
 
-test("a closed server that does not list the new one is asked again", () => {
+test("a new server queries its peers again to find a closed server that does not list it", () => {
   const rig = alone();
   rig.wait(11_000);
   answer(rig, 2, "closed");
   expect(settledIn(rig)).toEqual(["closed"]);
 });
 
-test("a new server stays mixed for good when each listed server has proved that it is mixed", () => {
+test("a new server settles on mixed mode once every listed peer has authenticated in mixed mode", () => {
   const rig = alone();
   peerOf(rig, 1).prove();
   rig.gossip(2, NOTHING);
@@ -112,14 +116,14 @@ test("a new server stays mixed for good when each listed server has proved that 
   expect(settledIn(rig)).toEqual(["mixed"]);
 });
 
-test("the own status page of a new server decides nothing", () => {
+test("a new server ignores its own status page when choosing a mode", () => {
   const rig = newServer();
   for (const peer of [1, 2]) answer(rig, peer, "mixed", rig.node.peers.run);
   rig.wait(1_500);
   expect(settledIn(rig)).toEqual([]);
 });
 
-test("a server that is mixed for good follows no closed one", () => {
+test("a server that has settled on mixed mode does not adopt a peer's closed mode", () => {
   const rig = serverIn("mixed");
   const peer = peerOf(rig, 1);
   peer.mode = "closed";
@@ -128,7 +132,7 @@ test("a server that is mixed for good follows no closed one", () => {
   expect([isHeard(rig, 1), settledIn(rig)]).toEqual([true, []]);
 });
 
-test("the mode in a sealed datagram moves none of the bytes that older releases read", () => {
+test("adds the mode to the envelope without moving any bytes that older releases read", () => {
   const envelope = {
     ask: "01".repeat(8),
     receiver: "02".repeat(4),
@@ -142,7 +146,7 @@ test("the mode in a sealed datagram moves none of the bytes that older releases 
   expect(new Set(sealedTo(rig.all, 1).map(({ mode }) => mode))).toEqual(new Set(["closed"]));
 });
 
-/** The problem after so much more time, in which the peer speaks. */
+/** Moves the wall clock forward by `ms`, calls `speak` to let the peer send, and returns the mode mismatch problem. */
 function problemAfter(rig: Rig, ms: number, speak: () => void): string | undefined {
   rig.setClock(ms);
   speak();
@@ -161,20 +165,23 @@ test.each([
     "closed",
     /mixed mode while these servers are in closed mode: n1; .*set mode: closed in its server\.yaml/,
   ],
-] as const)("modes that differ for a day are a problem of the %s server", (own, other, words) => {
-  const rig = serverIn(own);
-  const peer = peerOf(rig, 1);
-  peer.mode = other;
-  peer.prove();
-  expect(problemAfter(rig, 0, () => peer.send())).toBeUndefined();
-  rig.feed({ kind: "config_changed", directories: rig.node.config.directories });
-  expect(problemAfter(rig, DAY_MS - 60_000, () => peer.send())).toBeUndefined();
-  expect(problemAfter(rig, 60_000, () => peer.send())).toMatch(words);
-  peer.mode = own;
-  expect(problemAfter(rig, 0, () => peer.send())).toBeUndefined();
-});
+] as const)(
+  "a %s server reports a problem when a peer's mode has differed for a day",
+  (own, other, words) => {
+    const rig = serverIn(own);
+    const peer = peerOf(rig, 1);
+    peer.mode = other;
+    peer.prove();
+    expect(problemAfter(rig, 0, () => peer.send())).toBeUndefined();
+    rig.feed({ kind: "config_changed", directories: rig.node.config.directories });
+    expect(problemAfter(rig, DAY_MS - 60_000, () => peer.send())).toBeUndefined();
+    expect(problemAfter(rig, 60_000, () => peer.send())).toMatch(words);
+    peer.mode = own;
+    expect(problemAfter(rig, 0, () => peer.send())).toBeUndefined();
+  },
+);
 
-test("a server of an older release that begins to speak is asked at once, also if it was asked a moment ago", () => {
+test("queries an older release for its mode as soon as it authenticates, even right after a failed query", () => {
   const rig = alone();
   rig.feed({ kind: "security_changed", security: securityOf("closed") });
   const peer = peerOf(rig, 1);
@@ -184,7 +191,7 @@ test("a server of an older release that begins to speak is asked at once, also i
   expect(answer(rig, 1, "mixed")).toBe(true);
 });
 
-test("the mode of an older release comes from its status page, and a server without a key differs, too", () => {
+test("reads an older release's mode from its status page, and treats a peer without a key as a mismatch", () => {
   const rig = serverIn("closed");
   const peer = peerOf(rig, 1);
   peer.mode = null;

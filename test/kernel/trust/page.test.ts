@@ -1,4 +1,7 @@
-/** What an operator sees of keys: the member `security` of the status page, and problems that name the server and the cure. */
+/**
+ * Tests the `security` field of the status page, and the key problems that tell an operator which server to fix and
+ * how.
+ */
 import { expect, test } from "vitest";
 import type { UnixMs } from "../../../kernel/ids.ts";
 import type { KeyId } from "../../../kernel/security.ts";
@@ -19,7 +22,7 @@ const pass = (rig: Rig, seconds: number, each: () => void = () => {}): void => {
   }
 };
 
-test("the page names each listed server with its proof, its key and the keys that it accepts", () => {
+test("lists each peer with its authentication state, its current key and the keys it accepts", () => {
   const rig = serverIn("mixed");
   peerOf(rig, 2).prove([K1, K2]);
   expect(pageOf(rig)).toEqual({
@@ -42,7 +45,7 @@ test("the page names each listed server with its proof, its key and the keys tha
   });
 });
 
-test("the change-over to a closed cluster is complete when every listed server has proved the key", () => {
+test("suggests closed mode once every peer has authenticated, and names peers that are still in mixed mode", () => {
   const rig = serverIn("mixed");
   const peers = [peerOf(rig, 1), peerOf(rig, 2)] as const;
   for (const peer of peers) peer.prove();
@@ -54,7 +57,7 @@ test("the change-over to a closed cluster is complete when every listed server h
   expect(nextStep(rig)).toBeNull();
 });
 
-test("each step of a rotation says which servers it waits for, and when it is complete", () => {
+test("names the servers that each step of a key rotation is waiting for", () => {
   const rig = serverIn("closed");
   const peers = [peerOf(rig, 1), peerOf(rig, 2)] as const;
   for (const peer of peers) peer.prove();
@@ -79,7 +82,7 @@ test("each step of a rotation says which servers it waits for, and when it is co
   expect(nextStep(rig)).toBeNull();
 });
 
-test("a server that has missed the first step of a rotation is told to add the key, not to put it first", () => {
+test("advises adding the key, not reordering it, for a server that missed the first rotation step", () => {
   const rig = serverIn("closed");
   const peers = [peerOf(rig, 1), peerOf(rig, 2)] as const;
   for (const peer of peers) peer.prove();
@@ -89,7 +92,7 @@ test("a server that has missed the first step of a rotation is told to add the k
 });
 
 test.each(["mixed", "closed"] as const)(
-  "the next step of a %s server names a server that has got another key",
+  "names a peer that uses an unknown key in the next step of a %s server",
   (mode) => {
     const rig = serverIn(mode);
     const peers = [peerOf(rig, 1), peerOf(rig, 2)] as const;
@@ -103,7 +106,7 @@ test.each(["mixed", "closed"] as const)(
   },
 );
 
-test("a server that has slept through a rotation has the removed key, and no further one", () => {
+test("reports a server that was down during a rotation as still using the removed key", () => {
   const rig = serverIn("closed");
   const peers = [peerOf(rig, 1), peerOf(rig, 2)] as const;
   for (const peer of peers) peer.prove();
@@ -114,7 +117,7 @@ test("a server that has slept through a rotation has the removed key, and no fur
   );
 });
 
-test("a listed server with another key is a problem until it proves one of this server", () => {
+test("reports a peer with an unknown key as a problem until it authenticates", () => {
   const rig = serverIn("closed");
   pass(rig, 7, () => rig.feed({ kind: "datagram_unopened", from: addressOf(1) }));
   expect(problemOf(rig, 1)).toBe(
@@ -125,17 +128,17 @@ test("a listed server with another key is a problem until it proves one of this 
   expect(problemOf(rig, 1)).toBeNull();
 });
 
-test("a server without a key is a problem for a closed one", () => {
+test("reports a peer without a key as a problem in closed mode", () => {
   const rig = serverIn("closed");
   pass(rig, 3, () => rig.gossip(1, NOTHING));
-  expect(problemOf(rig, 1)).toBeNull(); // it may have started just now
+  expect(problemOf(rig, 1)).toBeNull(); // The peer may have only just started.
   pass(rig, 4, () => rig.gossip(1, NOTHING));
   expect(problemOf(rig, 1)).toMatch(/^n1 .* sends datagrams without a cluster key, .*copy cluster\.key/);
   pass(rig, 61);
   expect(problemOf(rig, 1)).toBeNull();
 });
 
-test("a server that has lost its key is a problem; made-up datagrams in plain are none", () => {
+test("reports a peer that stops using its key, but not forged plaintext datagrams", () => {
   const rig = serverIn("mixed");
   const peer = peerOf(rig, 1);
   peer.prove();
@@ -148,7 +151,7 @@ test("a server that has lost its key is a problem; made-up datagrams in plain ar
   expect(problemOf(rig, 1)).toMatch(/^n1 .* has stopped using the cluster key, .*copy cluster\.key/);
 });
 
-test("a server that goes back to an older program is ignored until a reload, and the next step says so", () => {
+test("ignores a peer that reverts to plaintext until a reload, and explains this in the next step", () => {
   const rig = serverIn("mixed");
   const peers = [peerOf(rig, 1), peerOf(rig, 2)] as const;
   for (const peer of peers) peer.prove();
@@ -171,7 +174,7 @@ test("a server that goes back to an older program is ignored until a reload, and
   expect(nextStep(rig)).toBe("wait until these servers have authenticated with a cluster key: n1");
 });
 
-test("a server without a key says that a peer has one, until it gets that key", () => {
+test("reports on a server without a key that a peer uses one, until the key is installed", () => {
   const rig = serverIn("open", { security: { mode: "open", keys: [] } });
   pass(rig, 7, () => rig.feed({ kind: "datagram_unopened", from: addressOf(1) }));
   expect(problemOf(rig, 1)).toMatch(/^n1 .* but this server has none: copy cluster\.key from that server/);
@@ -180,7 +183,7 @@ test("a server without a key says that a peer has one, until it gets that key", 
   expect(problemOf(rig, 1)).toBeNull();
 });
 
-test("a closed server that hears nothing of a peer also names the key as a cause", () => {
+test("mentions the cluster key as a possible cause of a silent peer in closed mode", () => {
   const rig = serverIn("closed");
   pass(rig, 120, () => {
     for (const each of rig.all.splice(0))
@@ -191,7 +194,7 @@ test("a closed server that hears nothing of a peer also names the key as a cause
   for (const [, what] of problems) expect(what).toContain("both servers have the same cluster.key");
 });
 
-test("a closed server compares its clock with those of its peers, over TLS", () => {
+test("checks clock skew over TLS in closed mode", () => {
   const rig = serverIn("closed");
   const peers = [peerOf(rig, 1), peerOf(rig, 2)];
   for (const peer of peers) peer.prove();

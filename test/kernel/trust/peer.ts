@@ -1,4 +1,7 @@
-/** A server of a closed or mixed cluster, and peers of it that a test plays: with runs, counts and numbers as they send them. */
+/**
+ * Fixtures for authentication tests: a server in a given security mode, and fake peers that send sealed datagrams with
+ * incarnations, sequence numbers and nonces.
+ */
 import type { Effect } from "../../../kernel/effect.ts";
 import type { MachineId } from "../../../kernel/ids.ts";
 import type { KeyedMode, KeyId, Security, SecurityMode } from "../../../kernel/security.ts";
@@ -21,7 +24,7 @@ export function serverIn(mode: SecurityMode, more: RigOptions = {}): Rig {
   return rig;
 }
 
-/** What a step sends to a peer, sealed. */
+/** Returns the envelopes of the sealed datagrams that `effects` send to a peer. */
 export function sealedTo(effects: readonly Effect[], peer: number): readonly Envelope[] {
   return effects.flatMap((effect) => {
     if (effect.kind !== "send_datagram" || effect.sealed !== true || effect.to !== addressOf(peer)) return [];
@@ -32,7 +35,7 @@ export function sealedTo(effects: readonly Effect[], peer: number): readonly Env
 
 export type Sent = {
   readonly keys?: readonly KeyId[];
-  /** The number of the datagram; without it the next one. */
+  /** Sequence number of the datagram. Defaults to the next one. */
   readonly count?: number;
   readonly from?: number;
   readonly ask?: string;
@@ -41,11 +44,11 @@ export type Sent = {
   readonly receiver?: MachineId;
 };
 
-/** One run of the program of a peer. It tells the mode that the server has, until a test sets another one. */
+/** Returns a fake peer for one incarnation. It advertises the server's own mode unless the test sets `mode`. */
 export function peerOf(rig: Rig, peer: number, run = `run ${peer}`) {
   let count = 0;
   const player = {
-    /** Null: it is of an older release. */
+    /** The mode to advertise. Null imitates an older release, which advertises none. */
     mode: undefined as KeyedMode | null | undefined,
     send({
       keys = [K1],
@@ -68,10 +71,10 @@ export function peerOf(rig: Rig, peer: number, run = `run ${peer}`) {
       const seal = { key: keys[0] as KeyId, run, count };
       return rig.feed({ kind: "datagram", from: addressOf(from), bytes, seal });
     },
-    /** Sends something, gets a number for it, and sends that back. */
+    /** Authenticates the peer: sends a datagram, receives the challenge and echoes its nonce. */
     prove(keys: readonly KeyId[] = [K1]): void {
       const [envelope] = sealedTo(player.send({ keys }), peer);
-      if (envelope?.ask == null) throw new Error("the server has sent no number");
+      if (envelope?.ask == null) throw new Error("the server must send a challenge");
       player.send({ keys, answer: envelope.ask, message: null });
     },
   };

@@ -1,4 +1,4 @@
-/** What users and servers may read of a closed cluster, and what an upload needs all the same. */
+/** Tests read and upload authorisation for users and servers in a closed cluster. */
 import { expect, test } from "vitest";
 import { DEFAULT_SETTINGS, type EndingKey } from "../../../kernel/config.ts";
 import type { Address, ConnId, VPath } from "../../../kernel/ids.ts";
@@ -42,7 +42,10 @@ const ending = (of: PublicKey, more: Partial<EndingKey>): EndingKey => ({
   ...more,
 });
 
-/** `site` is read by its uploaders, `secret` by the readers alone; the team uploads to both, and to no other one. */
+/**
+ * Returns a server with three directories. The team may upload to `site` and `secret`; `site` is readable by its
+ * uploaders, and `secret` only by its download keys.
+ */
 function closed(mode: SecurityMode = "closed"): Rig {
   const rig = createRig({ keys: ["other", "secret", "site"] });
   rig.start([found(pathOf("a"), stateOf(imageOf(1), WALL))]);
@@ -79,28 +82,28 @@ function rights({ node }: Rig, proof: Proof | null): string {
 }
 
 test.each<readonly [string, Proof | null, string]>([
-  ["no proof", null, "shut -- -- --"],
+  ["an unauthenticated connection", null, "shut -- -- --"],
   ["an unknown key", by(STRANGER), "shut -- -- --"],
-  ["no key", by(), "shut -- -- --"],
+  ["a user without keys", by(), "shut -- -- --"],
   ["a server", { by: "cluster", key: CLUSTER }, "open rw rw rw"],
   ["a master key", by(MASTER), "open rw -w rw"],
-  ["a key of upload-keys", by(TEAM), "open -- -w rw"],
-  ["a key of download-keys", by(READER), "open -- r- --"],
-  ["both keys of one user", by(STRANGER, TEAM, READER), "open -- rw rw"],
-  ["a key that has ended", by(ENDED), "shut -- -- --"],
+  ["a key in upload-keys", by(TEAM), "open -- -w rw"],
+  ["a key in download-keys", by(READER), "open -- r- --"],
+  ["a user with both keys", by(STRANGER, TEAM, READER), "open -- rw rw"],
+  ["an expired key", by(ENDED), "shut -- -- --"],
   ["a retired key", by(RETIRED), "shut -- -- --"],
-  ["a key before its end", by(LASTING), "open -- -w rw"],
-])("rights in a closed cluster with %s", (_, proof, expected) => {
+  ["a key that has not expired yet", by(LASTING), "open -- -w rw"],
+])("grants the expected rights in a closed cluster to %s", (_, proof, expected) => {
   expect(rights(closed(), proof)).toBe(expected);
 });
 
-test.each(["open", "mixed"] as const)("without any proof everything is allowed in the mode %s", (mode) => {
+test.each(["open", "mixed"] as const)("allows everything without authentication in %s mode", (mode) => {
   const rig = closed(mode);
   expect(rights(rig, null)).toBe("open rw rw rw");
   expect(pageFor(rig.node, null, "/status/")).toBe("/status/");
 });
 
-test("the whole status page needs the right to read each directory, and other whole pages are for servers", () => {
+test("serves the unfiltered status page only to users who may read every directory, and other unfiltered pages only to servers", () => {
   const { node } = closed();
   const pages = (proof: Proof | null): readonly string[] =>
     [
@@ -121,7 +124,7 @@ test("the whole status page needs the right to read each directory, and other wh
   expect(pages({ by: "cluster", key: CLUSTER })).toHaveLength(6);
 });
 
-test("a page of all directories becomes one of those that a user may read", () => {
+test("filters server-wide pages down to the directories that the user may read", () => {
   const { node } = closed();
   problem(node, "download /site/a", "its disk is full");
   problem(node, "upload-keys of secret", "none");
@@ -156,7 +159,7 @@ test("a page of all directories becomes one of those that a user may read", () =
     expect(pageFor(node, by(TEAM), target)).toBeNull();
 });
 
-test("no page shows a user the directories of other servers, unless these let the user read them", () => {
+test("hides other servers' directories from a user unless those servers grant read access", () => {
   const rig = closed("open");
   const paths = ["site", "shared", "hidden"].map((each) => `/${each}/a` as VPath);
   const image = imageOf(3);
@@ -180,7 +183,7 @@ test("no page shows a user the directories of other servers, unless these let th
   const all = by(MASTER, READER);
   expect([naming("hidden", all, "shared"), naming("shared", all)]).toEqual([[], []]);
   expect(naming("shared", all, "shared")).toEqual(ofCluster);
-  expect(naming("/site", by(READER), "site")).toEqual([]); // for its own directories this server decides
+  expect(naming("/site", by(READER), "site")).toEqual([]); // This server alone decides on its own directories.
   expect(questionFor(node, by(TEAM), "/cluster/dirs/")).toEqual({
     addresses: [addressOf(1)],
     target: `/readable/?key=${TEAM}`,
@@ -197,7 +200,7 @@ function openWith(rig: Rig, conn: number, proof?: Proof): ReturnType<Rig["feed"]
   return rig.feed({ kind: "conn_open", conn: conn as ConnId, address, side: "accepted", ...proved });
 }
 
-test("a connection without a key that counts is closed, and nothing on it is answered", () => {
+test("closes a connection without an authorised key and ignores its requests", () => {
   const rig = closed();
   const question: Request = { type: "GetIndexAt", path: pathOf("a") };
   for (const [conn, proof] of [[2], [4, by(STRANGER)]] as const) {
@@ -209,7 +212,7 @@ test("a connection without a key that counts is closed, and nothing on it is ans
   expect(rig.pending.at(-1)?.request.kind).toBe("read_index");
 });
 
-test("lists, indexes and blocks of a directory go only to its readers", () => {
+test("serves listings, indexes and blocks only to users who may read the directory", () => {
   const rig = closed();
   openWith(rig, 2, by(READER));
   const path = pathOf("a");
@@ -232,7 +235,7 @@ test("lists, indexes and blocks of a directory go only to its readers", () => {
   expect(rig.pending).toHaveLength(before);
 });
 
-test("an upload is answered where its user may upload, also if not read; elsewhere no server is named and no path watched", () => {
+test("accepts an upload without read access, and reveals no hosts and watches no path without upload access", () => {
   const rig = closed();
   const upload = (conn: number, path: string): Request => ({
     type: "AppendDir",

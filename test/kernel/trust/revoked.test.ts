@@ -1,4 +1,7 @@
-/** Connections end when their proof counts no more, and a user hears only of the paths of the own directories. */
+/**
+ * Tests that connections close when their key is revoked, and that users learn nothing about directories they may not
+ * access.
+ */
 import { expect, test } from "vitest";
 import type { KeyRing } from "../../../kernel/config.ts";
 import type { Effect } from "../../../kernel/effect.ts";
@@ -31,7 +34,7 @@ function accept(rig: Rig, conn: number, proof: Proof): readonly Effect[] {
   return rig.feed({ kind: "conn_open", conn: conn as ConnId, address, side: "accepted", proof });
 }
 
-/** Begins to dial; the function that it returns ends the handshake. */
+/** Starts dialling a peer, and returns a function that completes the handshake. */
 function dial(rig: Rig, peer: number): (proof: Proof) => readonly Effect[] {
   const address = addressOf(peer);
   const conn = connectionTo(rig.node.links, address, rig.now().mono, []) as ConnId;
@@ -39,7 +42,7 @@ function dial(rig: Rig, peer: number): (proof: Proof) => readonly Effect[] {
 }
 
 test.each(["closed", "mixed"] as const)(
-  "a %s server ends the connections of a removed cluster key at once, and no others",
+  "a %s server immediately closes exactly the connections that use a removed cluster key",
   (mode) => {
     const rig = serverIn(mode, { security: securityOf(mode, K1, K2) });
     const change = (...keys: readonly KeyId[]) =>
@@ -50,13 +53,13 @@ test.each(["closed", "mixed"] as const)(
     accept(rig, 6, user(MASTER));
     expect(change(K2, K1)).toEqual([]);
     expect(change(K2)).toEqual([1, 2]);
-    // Handshakes that were on their way meanwhile.
+    // Handshakes that were in flight during the change are closed too.
     expect(closedIn(accept(rig, 8, server(K1)))).toEqual([8]);
     expect(closedIn(dial(rig, 2)(server(K1)))).toEqual([3]);
   },
 );
 
-test("a request that comes before the end of such a connection is refused", () => {
+test("rejects a request on a revoked connection that has not closed yet", () => {
   const rig = serverIn("closed");
   accept(rig, 2, server(K1));
   rig.feed({ kind: "security_changed", security: securityOf("closed", K2) });
@@ -74,7 +77,10 @@ const ringOf = (more: Partial<KeyRing>): KeyRing => ({
 const ofTeam = (...keys: readonly string[]) =>
   ["other", "site"].map((key) => directoryOf(key, { uploadKeys: keys.includes(key) ? ["team"] : [] }));
 
-/** The team may use both directories, and has the connection 2; a master key has the connection 4. */
+/**
+ * Returns a server on which the team may use both directories. Connection 2 uses the team's key, and connection 4 a
+ * master key.
+ */
 function withTeam(ring = ringOf({ named: new Map([["team", [TEAM]]]) })): Rig {
   const rig = createRig({ keys: ["other", "site"], security: securityOf("closed") });
   rig.start([found(pathOf("a"), stateOf(imageOf(1), WALL))]);
@@ -84,23 +90,23 @@ function withTeam(ring = ringOf({ named: new Map([["team", [TEAM]]]) })): Rig {
   return rig;
 }
 
-test("the connection of a user ends when the key is removed, or when no directory names it any more", () => {
+test("closes a user's connection when the key is removed or no directory lists it any more", () => {
   expect(closedIn(withTeam().feed({ kind: "keys_changed", keys: ringOf({}) }))).toEqual([2]);
   expect(closedIn(withTeam().feed({ kind: "config_changed", directories: ofTeam() }))).toEqual([2]);
   expect(closedIn(withTeam().feed({ kind: "config_changed", directories: ofTeam("site") }))).toEqual([]);
 });
 
-test("the connection of a user ends when the key expires", () => {
+test("closes a user's connection when the key expires", () => {
   const rig = withTeam(ringOf({ ending: [{ key: TEAM, until: WALL + 5_000, name: "team", uploads: true }] }));
   expect([closedIn(rig.wait(3_000)), closedIn(rig.wait(3_000))]).toEqual([[], [2]]);
 });
 
-test("the connection of a user stays while the directory moves to another place", () => {
+test("keeps a user's connection open while its directory is being reconfigured", () => {
   const directories = ofTeam("other", "site").map((each) => ({ ...each, numLevels: 2 }));
   expect(closedIn(withTeam().feed({ kind: "config_changed", directories }))).toEqual([]);
 });
 
-test("a user that has lost one directory gets no answer to the requests that still wait", () => {
+test("rejects a user's queued requests after access to their directory is revoked", () => {
   const rig = withTeam();
   const asked = 40;
   for (let id = 1; id <= asked; id++) rig.request(2, id, { type: "GetIndexAt", path: pathOf("a") });
@@ -113,7 +119,7 @@ test("a user that has lost one directory gets no answer to the requests that sti
   expect(JSON.stringify(sentFrames(rig.all, 2)).match(/may_not_read/g)).toHaveLength(asked - begun);
 });
 
-test("a user that names an image hears nothing of its paths in other directories", () => {
+test("sends a user no receipts for an announced image at paths the user may not access", () => {
   const rig = withTeam();
   rig.feed({ kind: "config_changed", directories: ofTeam("other") });
   const image = imageOf(2);
@@ -125,7 +131,7 @@ test("a user that names an image hears nothing of its paths in other directories
   expect(sentFrames(rig.all, 2)).toEqual([]);
 });
 
-test("a user that names an image is not asked for it at a path of another directory", () => {
+test("does not request blocks from a user for a path the user may not access", () => {
   const rig = withTeam();
   rig.feed({ kind: "config_changed", directories: ofTeam("other") });
   const image = imageOf(2);

@@ -1,4 +1,4 @@
-/** The plan of a canary release in each message and file that has one. */
+/** Tests the encoding of a canary plan in every message and file that carries one. */
 import { expect, test } from "vitest";
 import type { CanaryPlan } from "../../../kernel/canary-plan.ts";
 import type { Digest } from "../../../kernel/ids.ts";
@@ -37,11 +37,11 @@ test.each<Message>([
       canaries: new Map([["a", PLAN]]),
     },
   },
-])("%j arrives as it was sent", (message) => {
+])("round-trips %j", (message) => {
   expect(decodeFrame(encodeFrame(message))).toEqual({ ok: true, message });
 });
 
-test("a state keeps its plan, and a damaged plan spoils no state", () => {
+test("round-trips a canary plan through a state file", () => {
   const state = stateOf(imageOf(2), WALL);
   const bytes = encodeState(pathOf("a"), state, { stage: "ab", mode: "replace" }, PLAN);
   expect(decodeStateFile(bytes)).toMatchObject({ ok: true, value: { state, canary: PLAN } });
@@ -68,7 +68,7 @@ test.each([
       ["retreat", null],
     ]),
   ],
-])("%j is no plan", (value) => {
+])("rejects %j as a canary plan", (value) => {
   expect(readPlan(value)).toBeUndefined();
   expect(readPlan(cborOfPlan(PLAN))).toEqual(PLAN);
 });

@@ -1,3 +1,4 @@
+/** Tests the CBOR codec against protocol vectors, hostile input and an independent decoder. */
 import { readFileSync } from "node:fs";
 import { decode as strictDecode } from "cborg";
 import fc from "fast-check";
@@ -9,7 +10,7 @@ import { CBOR_ITEMS_MAX } from "../../../kernel/wire/limits.ts";
 const bytes = (hex: string) => Uint8Array.from(Buffer.from(hex, "hex"));
 const read = (file: string) => JSON.parse(readFileSync(`test/vectors/${file}`, "utf8"));
 
-/** A meaning as the vectors write it. */
+/** Converts a vector's JSON notation to a CBOR value. */
 function valueOf(meaning: unknown): Cbor {
   if (Array.isArray(meaning)) return meaning.map(valueOf);
   if (typeof meaning !== "object" || meaning === null) return meaning as Cbor;
@@ -24,15 +25,15 @@ const valid: { name: string; hex: string; meaning: unknown }[] = [
   ...read("state.json").valid.map((each: { file: string }) => ({ ...each, name: each.file })),
 ];
 
-describe.each(valid)("$name", ({ hex, meaning }) => {
-  test("is written byte for byte, and read as the same", () => {
+describe.each(valid)("CBOR vector $name", ({ hex, meaning }) => {
+  test("encodes to the expected bytes and round-trips", () => {
     expect(Buffer.from(encodeCbor(valueOf(meaning))).toString("hex")).toBe(hex);
     const decoded = decodeCbor(bytes(hex), "refuse");
     if (!decoded.ok) throw new Error(decoded.code);
     expect(Buffer.from(encodeCbor(narrowed(decoded.value))).toString("hex")).toBe(hex);
   });
 
-  test("is refused wherever it is cut", () => {
+  test("is rejected when truncated at any length", () => {
     for (let end = 0; end < hex.length / 2; end++)
       expect(decodeCbor(bytes(hex).subarray(0, end), "refuse").ok).toBe(false);
   });
@@ -47,7 +48,7 @@ function narrowed(value: unknown): Cbor {
 
 const repeat = (hex: string, count: number, end = "") => bytes(hex.repeat(count) + end);
 const hostile: readonly (readonly [name: string, input: Uint8Array, code: string])[] = [
-  ["nothing", bytes(""), "cbor_truncated"],
+  ["empty input", bytes(""), "cbor_truncated"],
   ["a lone break", bytes("ff"), "cbor_malformed"],
   [
     "a bignum of 256 KiB",
@@ -58,7 +59,7 @@ const hostile: readonly (readonly [name: string, input: Uint8Array, code: string
   ["100,000 nested arrays", repeat("81", 100_000, "00"), "cbor_too_deep"],
   ["100,000 nested maps", repeat("a100", 100_000, "00"), "cbor_too_deep"],
   ["100,000 nested tags", repeat("c1", 100_000, "00"), "cbor_malformed"],
-  ["100,000 open arrays", repeat("9f", 100_000), "cbor_too_deep"],
+  ["100,000 indefinite-length arrays", repeat("9f", 100_000), "cbor_too_deep"],
   ["shared references", bytes("d81c81d81d00"), "cbor_malformed"],
   ["a record definition", bytes("d9dffe820181616100"), "cbor_malformed"],
   ["a generic object", bytes("d81b82665265674578706161"), "cbor_malformed"],
@@ -69,24 +70,25 @@ const hostile: readonly (readonly [name: string, input: Uint8Array, code: string
   ["a float", bytes("fb3ff0000000000000"), "cbor_malformed"],
   ["undefined", bytes("f7"), "cbor_malformed"],
   ["a negative number", bytes("20"), "cbor_malformed"],
-  ["a reserved head", bytes("1c"), "cbor_malformed"],
+  ["a reserved initial byte", bytes("1c"), "cbor_malformed"],
   ["an indefinite number", bytes("1fff"), "cbor_malformed"],
   ["text that is not UTF-8", bytes("62c328"), "cbor_bad_utf8"],
   ["a surrogate in text", bytes("63eda080"), "cbor_bad_utf8"],
-  ["an overlong form", bytes("62c080"), "cbor_bad_utf8"],
+  ["an overlong UTF-8 sequence", bytes("62c080"), "cbor_bad_utf8"],
   [
-    "text that the codec would read without its beginning",
+    "text with a byte order mark, which the codec would strip",
     encodeCbor(`\ufeff${"x".repeat(62)}`),
     "cbor_bad_utf8",
   ],
   ["two equal text keys", bytes("a2616101616102"), "cbor_duplicate_key"],
   ["two equal byte keys", bytes("a2416101416102"), "cbor_duplicate_key"],
   ["a map that ends after a key", bytes("bf6161ff"), "cbor_malformed"],
-  ["bytes behind the item", bytes("0000"), "cbor_trailing"],
+  ["trailing bytes", bytes("0000"), "cbor_trailing"],
 ];
-test.each(hostile)("%s is refused, at once", (_, input, code) => {
+test.each(hostile)("rejects %s in linear time and bounded memory", (_, input, code) => {
   expect(decodeCbor(input, "refuse")).toMatchObject({ ok: false, code });
-  // What the decoder alone made of the worst of them took 28 s: it gets none but equal keys, which the guard leaves to it.
+  // The unguarded decoder took 28 s on the worst of these inputs. The validator must reject all of them except
+  // duplicate keys, which it leaves to the decoder.
   const { looked, at } = counted(input);
   const guarded = guardCbor(looked, "refuse", CBOR_ITEMS_MAX);
   expect(guarded).toMatchObject(code === "cbor_duplicate_key" ? { ok: true } : { ok: false, code });
@@ -100,7 +102,7 @@ test.each(hostile)("%s is refused, at once", (_, input, code) => {
   expect(Math.min(...grew)).toBeLessThan(1024 * 1024);
 });
 
-/** Bytes that count how often one of them is looked at. */
+/** Wraps `input` in a proxy that counts reads of its bytes. */
 function counted(input: Uint8Array): { readonly looked: Uint8Array; readonly at: () => number } {
   let count = 0;
   const looked = new Proxy(input, {
@@ -112,17 +114,17 @@ function counted(input: Uint8Array): { readonly looked: Uint8Array; readonly at:
   return { looked, at: () => count };
 }
 
-test("more items than a message may have are refused", () => {
+test("rejects a message with more items than the limit", () => {
   const input = new Uint8Array(10_000_005);
   input.set(bytes("9a00989680"));
   expect(decodeCbor(input, "refuse")).toMatchObject({ ok: false, code: "cbor_too_many_items" });
 });
 
-test("bytes behind a datagram's item are ignored, as 0.6.12 does", () => {
+test("ignores trailing bytes in a datagram, as 0.6.12 does", () => {
   expect(decodeCbor(bytes("a0ff"), "ignore")).toMatchObject({ ok: true });
 });
 
-test("what 0.6.12 tolerates is read: long numbers, open lengths, any order", () => {
+test("accepts non-minimal integers and indefinite lengths, as 0.6.12 does", () => {
   expect(decodeCbor(bytes("1800"), "refuse")).toMatchObject({ ok: true, value: 0 });
   expect(decodeCbor(bytes("9f0102ff"), "refuse")).toMatchObject({ ok: true, value: [1, 2] });
   expect(decodeCbor(bytes("7f61616162ff"), "refuse")).toMatchObject({ ok: true, value: "ab" });
@@ -132,11 +134,11 @@ test.each(
   (read("wire.json").decoding_tolerance.cases as { name: string; original: string; hex: string }[]).filter(
     ({ original, name }) => original === "accept" && /member|indefinite|integer|length/.test(name),
   ),
-)("tolerance: $name", ({ hex }) => {
+)("accepts the non-canonical encoding $name", ({ hex }) => {
   expect(decodeCbor(bytes(hex), "refuse")).toMatchObject({ ok: true });
 });
 
-test("strings of open length read as their chunks together", () => {
+test("decodes an indefinite-length string as the concatenation of its chunks", () => {
   const chunks = fc.array(fc.array(fc.uint8Array({ maxLength: 60 }), { maxLength: 4 }), { maxLength: 4 });
   fc.assert(
     fc.property(chunks, (strings) => {
@@ -151,7 +153,7 @@ test("strings of open length read as their chunks together", () => {
   );
 });
 
-/** null for strings of open length, which the other decoder does not know. */
+/** Decodes with an independent library. Returns null for indefinite-length strings, which it does not support. */
 function strictly(input: Uint8Array): { readonly value: unknown } | null {
   try {
     return { value: strictDecode(input, { useMaps: true, strict: false, allowBigInt: true }) };
@@ -161,7 +163,7 @@ function strictly(input: Uint8Array): { readonly value: unknown } | null {
   }
 }
 
-test("random bytes never throw, and an accepted value says the same to a strict decoder", () => {
+test("never throws on random bytes, and agrees with an independent decoder on accepted input", () => {
   const item = fc.oneof(
     fc.uint8Array({ maxLength: 40 }),
     fc.constant(bytes("7fff")),
@@ -198,7 +200,7 @@ test("random bytes never throw, and an accepted value says the same to a strict 
 });
 
 test.each([0, 1, 23, 24, 255, 256, 32_768, 65_535, 65_536, 100_000])(
-  "%i bytes behind a frame are what the whole would be",
+  "appending a %i-byte payload to an encoded frame gives the same bytes as encoding both together",
   (length) => {
     const data = new Uint8Array(length).fill(length % 251);
     const whole = encodeCbor([2, "GetBlock", 7, new Map([["data", data]])]);

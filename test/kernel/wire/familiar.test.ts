@@ -1,4 +1,7 @@
-/** A packet whose message was read before is not decoded again, and the result is the same. */
+/**
+ * Tests the packet cache, which skips decoding a message that it has seen before and must return the same result as the
+ * decoder.
+ */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { FEATURES } from "../../../kernel/features/feature.ts";
@@ -18,7 +21,7 @@ const MESSAGES = [
 
 const digest = fc.uint8Array({ minLength: 32, maxLength: 32 }).map((bytes) => toHex(bytes) as Digest);
 
-test("what comes of a packet is what decoding gives, also after others, changed, cut or with more behind it", () => {
+test("returns the same result as the decoder for repeated, corrupted, truncated and extended packets", () => {
   const packet = fc
     .record({
       machine: fc.integer({ min: 0, max: 3 }).map(machineOf),
@@ -61,7 +64,7 @@ test("what comes of a packet is what decoding gives, also after others, changed,
 });
 
 test.each([{}, { features: FEATURES }, { zone: "north" }, { features: FEATURES, zone: "north" }])(
-  "equal packets of two servers are decoded once: %j",
+  "decodes identical messages from two servers only once, with the extra fields %j",
   (more) => {
     const [first, second] = [1, 2].map((each) => {
       const sent = { machine: machineOf(each), yourConfig: OWN, message: NOTHING, ...more };
@@ -73,13 +76,13 @@ test.each([{}, { features: FEATURES }, { zone: "north" }, { features: FEATURES, 
   },
 );
 
-test("two messages with the same sum are not taken for each other", () => {
+test("does not confuse two messages whose checksums collide", () => {
   const sums = new Map<number, Uint8Array>();
   const headless = encodePacket({ machine: machineOf(1), yourConfig: null, message: NOTHING });
   const from = headless.indexOf(0xf6) + 1;
   let pair: readonly Uint8Array[] = [];
   const prng = keyed("familiar");
-  // Of 2^32 sums two are the same after some 80,000.
+  // A 32-bit checksum collides after about 80,000 messages.
   for (let n = 0; n < 1_000_000 && pair.length === 0; n++) {
     const word = next(prng).toString(16).padStart(8, "0");
     const image = word.repeat(8) as ImageId;
@@ -93,7 +96,7 @@ test("two messages with the same sum are not taken for each other", () => {
   for (const bytes of pair) expect(readPacket(bytes, null, OWN)).toEqual(decodePacket(bytes));
 });
 
-test("servers that say the same are read once", () => {
+test("reuses a decoded message across servers while keeping each sender's machine ID", () => {
   const said = { ...NOTHING, baseDirs: new Map([[pathOf("once"), OWN]]) };
   const [one, other] = [1, 2].map((at) =>
     readPacket(
@@ -102,7 +105,7 @@ test("servers that say the same are read once", () => {
       OWN,
     ),
   );
-  if (one?.ok !== true || other?.ok !== true) throw new Error("both are packets");
+  if (one?.ok !== true || other?.ok !== true) throw new Error("both packets must decode");
   expect(other.value.message).toBe(one.value.message);
   expect(other.value.features).toEqual(FEATURES);
   expect([one.value.machine, other.value.machine]).toEqual([machineOf(1), machineOf(2)]);

@@ -1,3 +1,6 @@
+/**
+ * Tests the encoding of frames and gossip packets against the protocol vectors, and the handling of invalid messages.
+ */
 import { readFileSync } from "node:fs";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
@@ -17,16 +20,16 @@ const gossip: { packets: Vector[] } = read("gossip.json");
 const bytes = (hex: string) => Uint8Array.from(Buffer.from(hex, "hex"));
 const hexOf = (value: Uint8Array) => Buffer.from(value).toString("hex");
 
-describe.each(wire.messages)("$name", ({ hex }) => {
-  test("becomes a message, and the same frame again", () => {
+describe.each(wire.messages)("frame vector $name", ({ hex }) => {
+  test("decodes and re-encodes to the same frame", () => {
     const decoded = decodeFrame(bytes(hex));
     if (!decoded.ok) throw new Error(`${decoded.code} ${decoded.detail}`);
     expect(hexOf(encodeFrame(decoded.message))).toBe(hex);
   });
 });
 
-describe.each(gossip.packets)("$name", ({ hex }) => {
-  test("becomes a packet, and the same datagram again", () => {
+describe.each(gossip.packets)("packet vector $name", ({ hex }) => {
+  test("decodes and re-encodes to the same datagram", () => {
     const decoded = decodePacket(bytes(hex));
     if (!decoded.ok) throw new Error(decoded.code);
     expect(hexOf(encodePacket(decoded.value))).toBe(hex);
@@ -40,11 +43,11 @@ test.each<Message>([
   { kind: "request", id: 1, request: { ...QUESTION, from: 65_536 } },
   { kind: "response", id: 1, response: { type: "GetTimes", data: Uint8Array.of(1, 2, 3, 4) } },
   { kind: "response", id: 1, response: { type: "GetTimes", data: null } },
-])("times of files: a message is the same behind the wire", (message) => {
+])("round-trips a GetTimes message", (message) => {
   expect(decodeFrame(encodeFrame(message))).toEqual({ ok: true, message });
 });
 
-test("times of files: an entry beyond any index and an answer that is too long are refused", () => {
+test("rejects a GetTimes request beyond the maximum index size, and an oversized response", () => {
   const data = new Uint8Array(8 * (TIMES_ENTRIES + 1));
   for (const message of [
     { kind: "request", id: 1, request: { ...QUESTION, from: 2_000_000 } },
@@ -53,29 +56,32 @@ test("times of files: an entry beyond any index and an answer that is too long a
     expect(decodeFrame(encodeFrame(message))).toMatchObject({ ok: false, code: "bad_field" });
 });
 
-/** What 0.6.12's decoder takes, no program sends, and we refuse on purpose. */
+/** Encodings that 0.6.12 accepts but no implementation sends, with the reason why we reject each. */
 const REFUSED_ON_PURPOSE: ReadonlyMap<string, string> = new Map([
-  ["self-describe tag in front", "the guard lets no tag through"],
-  ["struct given as array", "positions of members are not part of the protocol"],
-  ["member names as integers", "positions of members are not part of the protocol"],
-  ["block data as array of integers", "nine times the memory of the bytes it stands for"],
-  ["image id of another length", "an id is 32 bytes; an empty one kills 0.6.12"],
+  ["self-describe tag in front", "the validator rejects all tags"],
+  ["struct given as array", "field positions are not part of the protocol"],
+  ["member names as integers", "field positions are not part of the protocol"],
+  ["block data as array of integers", "it needs nine times the memory of a byte string"],
+  ["image id of another length", "an id is 32 bytes; an empty one crashes 0.6.12"],
   ["path with doubled slash", "no other server can rebuild the signed text"],
   ["path with trailing slash", "no other server can rebuild the signed text"],
   ["path with . component", "no other server can rebuild the signed text"],
 ]);
 
-test.each(wire.decoding_tolerance.cases)("tolerance: $name ($original)", ({ name, hex, original }) => {
-  const want = original === "accept" && !REFUSED_ON_PURPOSE.has(name);
-  expect(`${name}: ${decodeFrame(bytes(hex)).ok}`).toBe(`${name}: ${want}`);
-});
+test.each(wire.decoding_tolerance.cases)(
+  "handles the non-canonical frame $name (0.6.12: $original)",
+  ({ name, hex, original }) => {
+    const want = original === "accept" && !REFUSED_ON_PURPOSE.has(name);
+    expect(`${name}: ${decodeFrame(bytes(hex)).ok}`).toBe(`${name}: ${want}`);
+  },
+);
 
-test("every difference that is on purpose is one", () => {
+test("lists only frames that 0.6.12 accepts as deliberate differences", () => {
   const accepted = wire.decoding_tolerance.cases.filter(({ original }) => original === "accept");
   expect(accepted.map(({ name }) => name)).toEqual(expect.arrayContaining([...REFUSED_ON_PURPOSE.keys()]));
 });
 
-test("a request that cannot be read keeps its id, so that it can be answered", () => {
+test("reports the ID of an invalid request so that it can receive an error response", () => {
   const getBaseDir = "84016a4765744261736544697209a1647061746863";
   for (const path of ["2f612f2e2e", "61", "2f612f2f62", "2f", "2f612f"]) {
     const hex = `${getBaseDir.slice(0, -1)}${(path.length / 2).toString(16)}${path}`;
@@ -87,13 +93,13 @@ test("a request that cannot be read keeps its id, so that it can be answered", (
   }
 });
 
-test("a response that cannot be read keeps its id, so that what waits for it fails", () => {
+test("reports the ID of an invalid response so that its pending request fails", () => {
   expect(decodeFrame(bytes("840268476574426c6f636b08a0"))).toMatchObject({
     about: { kind: "response", id: 8 },
   });
 });
 
-test("of a long text its beginning is kept, and nothing else of it", () => {
+test("truncates a long string without retaining the original in memory", () => {
   setFlagsFromString("--expose-gc");
   const collect: () => void = runInNewContext("gc");
   const held = (): number => {
@@ -131,7 +137,7 @@ test("of a long text its beginning is kept, and nothing else of it", () => {
   expect(after - before).toBeLessThan(long);
 });
 
-test("an upload has at most 16 signatures", () => {
+test("rejects an upload with more than 16 signatures", () => {
   const one = wire.messages.find(({ name }) => name === "AppendDir request")?.hex ?? "";
   const start = one.lastIndexOf("81826b7373682d");
   const entry = one.slice(start + 2);
@@ -142,7 +148,7 @@ test("an upload has at most 16 signatures", () => {
   });
 });
 
-test("bytes near a message never throw", () => {
+test("never throws on a corrupted or truncated message", () => {
   const near = fc
     .tuple(fc.constantFrom(...wire.messages, ...gossip.packets), fc.nat(), fc.nat(255), fc.nat(255))
     .map(([{ hex }, at, value, cut]) => {

@@ -1,3 +1,4 @@
+/** Tests the state file format, and the digests of listings and config lists, against the compatibility vectors. */
 import { readFileSync } from "node:fs";
 import fc from "fast-check";
 import { expect, test } from "vitest";
@@ -29,7 +30,7 @@ const hashes: {
 } = read("basedir-hash.json");
 
 test.each(states.valid)(
-  "a state file with $note is read, and written as it was with its path and a check behind it",
+  "decodes a state file with $note, and re-encodes it with its path and a checksum appended",
   ({ hex }) => {
     const state = decodeState(bytes(hex));
     if (!state.ok) throw new Error(state.detail);
@@ -42,11 +43,11 @@ test.each(states.valid)(
   },
 );
 
-test.each(states.invalid)("a state file with $note is refused", ({ hex }) => {
+test.each(states.invalid)("rejects a state file with $note", ({ hex }) => {
   expect(decodeState(bytes(hex))).toMatchObject({ ok: false, code: "state_invalid" });
 });
 
-test("a further member is ignored, and the long list that 0.6.12 grows is read", () => {
+test("ignores unknown fields, and accepts the long signature lists that 0.6.12 accumulates", () => {
   const one = states.valid[0]?.hex ?? "";
   expect(decodeState(bytes(`a3${one.slice(2)}617801`)).ok).toBe(true);
   const entry = one.slice(one.indexOf("82", one.indexOf("7369676e617475726573")));
@@ -56,9 +57,9 @@ test("a further member is ignored, and the long list that 0.6.12 grows is read",
 });
 
 test.each([
-  ["a state", null],
-  ["a promise", { stage: "ab12", mode: "append" }],
-])("a bit of %s that is wrong is seen, or was none of what counts", (_, promise) => {
+  ["a state file", null],
+  ["an upload record", { stage: "ab12", mode: "append" }],
+])("detects any flipped bit in %s unless it leaves the content unchanged", (_, promise) => {
   const state = decodeState(bytes(states.valid[0]?.hex ?? ""));
   if (!state.ok) throw new Error(state.detail);
   const written = encodeState(PATH, state.value, promise);
@@ -74,29 +75,37 @@ test.each([
     if (!file.ok) continue;
     const { path, ...rest } = file.value;
     expect(rest).toEqual({ state: state.value, promise, canary: null });
-    if (path === null || path === PATH) unseen += 1; // another path is seen by a reader that knows where the file stands
+    // The caller detects a changed path, since it knows the file's location.
+    if (path === null || path === PATH) unseen += 1;
   }
-  expect(unseen).toBeLessThan("checkpath".length * 8 + 1); // their names alone: then there is nothing to compare with
+  // Only flips in the field names `check` and `path` go undetected, since they leave nothing to compare with.
+  expect(unseen).toBeLessThan("checkpath".length * 8 + 1);
 });
 
-test.each(hashes.base_dir_hash)("base directory with $note", ({ cbor, hash }) => {
-  const decoded = decodeCbor(bytes(cbor), "refuse");
-  if (!decoded.ok || !(decoded.value instanceof Map)) throw new Error("the vector is a map");
-  const listing: Listing = Array.from(decoded.value as Map<string, unknown>, ([name, value]) => {
-    const state = readSignedState(value);
-    if (state === null) throw new Error("the vector has states");
-    return [name, state] as const;
-  });
-  expect(hexOf(encodeListing(listing))).toBe(cbor);
-  expect(digestOfListing(listing.toReversed())).toBe(hash);
-});
+test.each(hashes.base_dir_hash)(
+  "encodes and digests a listing with $note as in the vector",
+  ({ cbor, hash }) => {
+    const decoded = decodeCbor(bytes(cbor), "refuse");
+    if (!decoded.ok || !(decoded.value instanceof Map)) throw new Error("the vector must be a map");
+    const listing: Listing = Array.from(decoded.value as Map<string, unknown>, ([name, value]) => {
+      const state = readSignedState(value);
+      if (state === null) throw new Error("the vector must contain valid states");
+      return [name, state] as const;
+    });
+    expect(hexOf(encodeListing(listing))).toBe(cbor);
+    expect(digestOfListing(listing.toReversed())).toBe(hash);
+  },
+);
 
-test.each(hashes.your_config_hash_in_gossip)("config list $paths", ({ paths, hash }) => {
-  expect(digestOfConfigList(paths as VPath[])).toBe(hash);
-  expect(digestOfConfigList([...paths, ...paths].toReversed() as VPath[])).toBe(hash);
-});
+test.each(hashes.your_config_hash_in_gossip)(
+  "digests the config list $paths as in the vector",
+  ({ paths, hash }) => {
+    expect(digestOfConfigList(paths as VPath[])).toBe(hash);
+    expect(digestOfConfigList([...paths, ...paths].toReversed() as VPath[])).toBe(hash);
+  },
+);
 
-test("a listing is written as the codec writes the same map, whatever its names, numbers and order", () => {
+test("encodes any listing exactly as the generic CBOR encoder does", () => {
   const signature = fc.record({
     timestamp: fc.oneof(
       fc.constantFrom(0, 23, 24, 255, 256, 65_535, 65_536, 2 ** 32 - 1, 2 ** 32, Number.MAX_SAFE_INTEGER),

@@ -1,17 +1,23 @@
-/** What became of the attacks of a chaos run. */
+/**
+ * Counts the outcomes of the simulated attacks in a chaos run. An attack that never reached a running server is a
+ * failure, because it tested nothing.
+ */
 import { ATTACKS, type Attack, type From, FROM } from "./plan.ts";
 
-/** One attack, as the process says that did it. */
+/** The result of one attack, which `hostile.ts` prints as a line of JSON. */
 export type Attacked = {
   readonly attack: Attack;
   readonly target: string;
-  /** By the machine's clock. */
+  /** Start of the attack, in Unix milliseconds. */
   readonly begun: number;
-  /** Datagrams, messages or sockets. */
+  /** Number of datagrams, messages or connections that were sent. */
   readonly tries: number;
-  /** What shows that it came, by kind. */
+  /** Evidence that the attack reached the server, counted by kind. */
   readonly seen: Readonly<Record<string, number>>;
-  /** Away: the server was down or cut off. Missed: it was there, and nothing shows that it has heard of it. */
+  /**
+   * "away" means that the server was down or unreachable. "missed" means that it was up, but shows no evidence of the
+   * attack.
+   */
   readonly outcome: "reached" | "away" | "missed";
   readonly how: string;
 };
@@ -28,12 +34,13 @@ export class Attacks {
   readonly #counts = new Map<string, AttackCount>();
 
   /**
-   * @param upSince  since when the server runs without a break, by the machine's clock
-   * @returns what is wrong with it, or null
+   * Records the result of an attack.
+   * @param upSince Unix time in milliseconds since which the server has run without interruption
+   * @returns a description of the failure, or null if there is none
    */
   add(from: From, told: Attacked, upSince: number): string | null {
     const { attack, target, begun, tries, seen, how } = told;
-    // It may have been down between two looks at its page.
+    // The server may have restarted between the attacker's two status requests.
     const outcome = told.outcome === "missed" && upSince > begun ? "away" : told.outcome;
     const count = this.#counts.get(`${attack} ${from}`) ?? newCount();
     this.#counts.set(`${attack} ${from}`, count);
@@ -42,11 +49,11 @@ export class Attacks {
     count.tries += tries;
     for (const [kind, times] of Object.entries(seen)) count.seen[kind] = (count.seen[kind] ?? 0) + times;
     return outcome === "missed"
-      ? `${attack} of a ${from} never came to ${target}: ${how || JSON.stringify({ tries, seen })}`
+      ? `${attack} of a ${from} never reached ${target}: ${how || JSON.stringify({ tries, seen })}`
       : null;
   }
 
-  /** By attack and by who it is, in the order of the plan. */
+  /** Returns the counts for each combination of attack and origin, in the order of `ATTACKS`. */
   counts(): Readonly<Record<string, AttackCount>> {
     const names = ATTACKS.flatMap((attack) => FROM.map((from) => `${attack} ${from}`));
     return Object.fromEntries(names.map((name) => [name, this.#counts.get(name) ?? newCount()]));

@@ -1,4 +1,7 @@
-/** What chaos plans, and what its judge says of disks: each rule with a disk that breaks it. */
+/**
+ * Unit tests of the chaos harness: the fault schedule, and the disk checker with a violating snapshot for each of its
+ * rules.
+ */
 import { describe, expect, test } from "vitest";
 import { start, until } from "../../rig/process.ts";
 import { NOTHING, type SeenPath } from "../../system/rig/seen.ts";
@@ -11,37 +14,45 @@ import { stopped } from "./stop.ts";
 const MINUTE_MS = 60_000;
 const SEEDS = [1, 2, 3, 4, 5, 6, 7, 8, 9, 10];
 
-describe("the plan of fifteen minutes", () => {
-  test.each(SEEDS)("of seed %i has 200 faults, every kind often, and leaves three servers alone", (seed) => {
-    const faults = planFaults(seed, MINUTE_MS, 15 * MINUTE_MS);
-    expect(faults.length).toBeGreaterThanOrEqual(200);
-    for (const kind of [...SERVER_FAULTS, ...LINE_FAULTS, "hostile"])
-      expect(faults.filter((fault) => fault.kind === kind).length).toBeGreaterThanOrEqual(10);
-    const journals = faults.flatMap((fault) => (fault.kind === "power_cut" ? [fault.journal] : []));
-    for (const journal of ["lost", "written"])
-      expect(journals.filter((each) => each === journal).length).toBeGreaterThanOrEqual(5);
-    const attacks = faults.flatMap((fault) =>
-      fault.kind === "hostile" ? [`${fault.attack} ${fault.from}`] : [],
-    );
-    expect(new Set(attacks).size).toBe(ATTACKS.length * FROM.length);
-    for (const { atMs } of faults) {
-      const hit = faults.filter(
-        (fault) => isServerFault(fault.kind) && fault.atMs <= atMs && atMs < fault.atMs + fault.forMs,
+describe("a fifteen-minute fault schedule", () => {
+  test.each(SEEDS)(
+    "seed %i yields at least 200 faults, covers every kind, and affects at most two servers at a time",
+    (seed) => {
+      const faults = planFaults(seed, MINUTE_MS, 15 * MINUTE_MS);
+      expect(faults.length).toBeGreaterThanOrEqual(200);
+      for (const kind of [...SERVER_FAULTS, ...LINE_FAULTS, "hostile"])
+        expect(faults.filter((fault) => fault.kind === kind).length).toBeGreaterThanOrEqual(10);
+      const journals = faults.flatMap((fault) => (fault.kind === "power_cut" ? [fault.journal] : []));
+      for (const journal of ["lost", "written"])
+        expect(journals.filter((each) => each === journal).length).toBeGreaterThanOrEqual(5);
+      const attacks = faults.flatMap((fault) =>
+        fault.kind === "hostile" ? [`${fault.attack} ${fault.from}`] : [],
       );
-      const servers = hit.map((fault) => ("server" in fault ? fault.server : null));
-      expect(new Set(servers).size).toBe(servers.length);
-      expect(servers.length).toBeLessThanOrEqual(2);
-    }
-    expect(faults.every(({ atMs, forMs }) => atMs >= MINUTE_MS && atMs + forMs <= 15 * MINUTE_MS)).toBe(true);
-    expect(planFaults(seed, MINUTE_MS, 15 * MINUTE_MS)).toEqual(faults);
-    expect(planFaults(seed + 1, MINUTE_MS, 15 * MINUTE_MS)).not.toEqual(faults);
-  });
+      expect(new Set(attacks).size).toBe(ATTACKS.length * FROM.length);
+      for (const { atMs } of faults) {
+        const hit = faults.filter(
+          (fault) => isServerFault(fault.kind) && fault.atMs <= atMs && atMs < fault.atMs + fault.forMs,
+        );
+        const servers = hit.map((fault) => ("server" in fault ? fault.server : null));
+        expect(new Set(servers).size).toBe(servers.length);
+        expect(servers.length).toBeLessThanOrEqual(2);
+      }
+      expect(faults.every(({ atMs, forMs }) => atMs >= MINUTE_MS && atMs + forMs <= 15 * MINUTE_MS)).toBe(
+        true,
+      );
+      expect(planFaults(seed, MINUTE_MS, 15 * MINUTE_MS)).toEqual(faults);
+      expect(planFaults(seed + 1, MINUTE_MS, 15 * MINUTE_MS)).not.toEqual(faults);
+    },
+  );
 });
 
 const [OLD, YOUNG, OTHER] = ["a".repeat(64), "b".repeat(64), "c".repeat(64)];
 const PATH = "/site/x";
 
-/** Two images of one path, one after the other, the first of which all had; and the second, server 1. */
+/**
+ * Returns a checker that knows two consecutive uploads to one path. All servers confirmed the first; only server 1
+ * confirmed the second.
+ */
 function judge(): Judge {
   const out = new Judge();
   const all = new Map(([1, 2, 3, 4, 5] as const).map((each) => [each, 150] as const));
@@ -65,35 +76,47 @@ function look(own: Partial<SeenPath>, more: Partial<Look> = {}, wrong: readonly 
 
 const has = (image: string, signed: Record<string, number> = {}) => ({ tree: image, state: image, signed });
 
-describe("a judge", () => {
-  test("has nothing against what clients were told, nor against more than that", () => {
+describe("the disk checker", () => {
+  test("accepts a disk that has the confirmed version or a newer one", () => {
     expect(judge().judge(look(has(YOUNG)))).toEqual([]);
     expect(judge().judge(look(has(OLD), { server: 2 }))).toEqual([]);
     expect(judge().judge(look(has(YOUNG), { server: 2 }))).toEqual([]);
-    // Asked before the second was received.
+    // This snapshot predates the confirmation of the second upload.
     expect(judge().judge(look(has(OLD), { at: 240 }))).toEqual([]);
-    // Between the exchange and the state.
+    // This snapshot falls between the atomic switch and the write of the state file.
     expect(judge().judge(look({ tree: YOUNG, state: OLD, promised: YOUNG }))).toEqual([]);
     expect(judge().judge(look({}, { at: 120, names: [".tmp.x.1"] }))).toEqual([]);
   });
 
   test.each([
-    ["an image that is gone", look({}), "lost: a client was told that an image is here, and none is"],
-    ["an image older than what was received", look(has(OLD)), "lost: aaaaaaaa is there, older than bbbbbbbb"],
-    ["a tree that nobody uploaded", look(has(OTHER)), "cccccccc was never uploaded there"],
     [
-      "a tree that no server promised",
+      "a confirmed image that is missing",
+      look({}),
+      "lost: a client was told that an image is here, and none is",
+    ],
+    ["an image older than the confirmed one", look(has(OLD)), "lost: aaaaaaaa is there, older than bbbbbbbb"],
+    ["a tree that was never uploaded", look(has(OTHER)), "cccccccc was never uploaded there"],
+    [
+      "a tree without a state file or upload record",
       look({ tree: YOUNG, state: OLD }),
       "bbbbbbbb is there, and aaaaaaaa and nothing are promised",
     ],
-    ["a foreign name among the images", look(has(YOUNG), { names: ["x", "passwd"] }), "foreign: passwd"],
-    ["a foreign name beside them", look(has(YOUNG), { beside: ["db", "site", "y"] }), "foreign: y"],
-    ["a file that is not what its name says", look(has(YOUNG), {}, ["x.state: short"]), "x.state: short"],
-  ])("sees %s", (_, seen, says) => {
+    [
+      "an unexpected file in the image directory",
+      look(has(YOUNG), { names: ["x", "passwd"] }),
+      "foreign: passwd",
+    ],
+    [
+      "an unexpected file in the root of the disk",
+      look(has(YOUNG), { beside: ["db", "site", "y"] }),
+      "foreign: y",
+    ],
+    ["a corrupted state file", look(has(YOUNG), {}, ["x.state: short"]), "x.state: short"],
+  ])("detects %s", (_, seen, says) => {
     expect(judge().judge(seen)).toEqual([expect.stringContaining(says)]);
   });
 
-  test("sees a rollback of a version that no client was told of, and lets a power cut take it", () => {
+  test("detects the rollback of an unconfirmed version, unless a power cut explains it", () => {
     const one = judge();
     expect(one.judge(look(has(YOUNG), { server: 2 }))).toEqual([]);
     expect(one.judge(look(has(OLD), { server: 2 }))).toEqual([expect.stringContaining("rolled back")]);
@@ -103,16 +126,16 @@ describe("a judge", () => {
     expect(other.judge(look(has(OLD), { server: 2 }))).toEqual([]);
   });
 
-  test("compares by what is signed where disks tell it", () => {
+  test("orders versions by their signature timestamps when the disks show them", () => {
     const one = judge();
-    // At once by clients' clocks, and the other way round by what they signed.
+    // This upload overlaps the second one by the clients' clocks, so only the signature timestamps can order them.
     one.begin({ path: PATH, image: OTHER, from: 190, to: 220, accepted: true, received: new Map() });
     expect(one.judge(look({ tree: OTHER, state: OTHER }))).toEqual([]);
     const signed = { [OTHER]: 205, [YOUNG]: 206 };
     expect(one.judge(look(has(OTHER, signed)))).toEqual([expect.stringContaining("older than bbbbbbbb")]);
   });
 
-  test("wants all servers alike, at rest, and with the newest", () => {
+  test("requires all servers to converge on the newest version with no pending uploads or leftovers", () => {
     const one = judge();
     const alike = [look(has(YOUNG)), look(has(YOUNG), { server: 2 })];
     expect(one.unlike(alike)).toEqual([]);
@@ -136,20 +159,20 @@ test.each([
   [["--seed", "x"], "--seed is a whole number"],
   [["--plant", "weeds"], "--plant is one of content, lost, foreign, rollback"],
   [["--what"], "Unknown option '--what'"],
-])("%j is a wrong command line", (line, says) => {
+])("rejects the command line %j", (line, says) => {
   expect(() => parseOptions(line)).toThrow(says);
 });
 
-test("an attack of which nothing shows that it came is wrong, and one on a server that is away is not", () => {
+test("fails an attack that never reached a running server, but excuses it if the server was down", () => {
   const attacks = new Attacks();
   const garbage = { attack: "garbage", target: "10.77.1.2", begun: 500, tries: 9, how: "" } as const;
   expect(attacks.add("peer", { ...garbage, seen: { undecodable: 8 }, outcome: "reached" }, 100)).toBe(null);
   expect(attacks.add("peer", { ...garbage, tries: 0, seen: {}, outcome: "away" }, 100)).toBe(null);
   const missed = { ...garbage, seen: { unlisted: 0 }, outcome: "missed" } as const;
   expect(attacks.add("stranger", missed, 100)).toBe(
-    'garbage of a stranger never came to 10.77.1.2: {"tries":9,"seen":{"unlisted":0}}',
+    'garbage of a stranger never reached 10.77.1.2: {"tries":9,"seen":{"unlisted":0}}',
   );
-  // It has begun anew in the middle.
+  // The server restarted during the attack.
   expect(attacks.add("stranger", missed, 501)).toBe(null);
   const { "garbage peer": peer, "garbage stranger": stranger, "replay peer": none } = attacks.counts();
   expect(peer).toMatchObject({ attacks: 2, reached: 1, away: 1, tries: 9, seen: { undecodable: 8 } });
@@ -157,11 +180,11 @@ test("an attack of which nothing shows that it came is wrong, and one on a serve
   expect(none).toMatchObject({ attacks: 0 });
 });
 
-test("a process that does not end is told with what it is doing, and not waited for", async () => {
+test("reports the thread states of a process that ignores SIGTERM instead of waiting for it", async () => {
   const script = 'process.on("SIGTERM", () => {}); setInterval(() => {}, 1000); console.log("here")';
   const running = start([process.execPath, "-e", script]);
   try {
-    await until("it runs", () => running.log() !== "");
+    await until("the process is running", () => running.log() !== "");
     expect(await stopped(running, "SIGTERM", 100)).toMatch(
       /^has not ended 100 ms after SIGTERM: node S in \S+, /,
     );

@@ -1,4 +1,7 @@
-/** What a chaos run stands on: servers, the lines between them, clients, a judge, and who attacks. */
+/**
+ * Sets up and tears down the testbed of a chaos run: servers, network, uploading clients, checker and simulated
+ * attackers.
+ */
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { rmSync, writeFileSync } from "node:fs";
@@ -14,13 +17,14 @@ import { ChaosServer } from "./server.ts";
 import type { Field } from "./trouble.ts";
 import { Uploads } from "./uploads.ts";
 
+/** The complete testbed. `busy` holds the last fault queued for each server. */
 export type Whole = Field & {
   readonly attacks: Attacks;
   readonly uploads: Uploads;
   readonly busy: Map<number, Promise<void>>;
 };
 
-/** Ends what was made so far, with its disks and namespaces; for a run that is stopped in its middle. */
+/** Destroys the testbed, including its disks and network namespaces, when a run is interrupted. */
 let undo: () => Promise<void> = async () => undefined;
 export function stopAll(): Promise<void> {
   return undo();
@@ -40,7 +44,7 @@ export async function makeField(
   const servers = SERVERS.map((number): ChaosServer => {
     const server: ChaosServer = new ChaosServer(number, lines, folder, keys.public, {
       ended(what) {
-        // A disk without a byte may end a start; nothing else may end a server.
+        // A server may fail to start on a full disk. Any other unrequested exit is a violation.
         if (server.isFull) say(what);
         else blame(what);
         setTimeout(() => void server.start().catch((error: unknown) => blame(String(error))), 1_000);
@@ -53,14 +57,14 @@ export async function makeField(
   const attacks = new Attacks();
   const attackers = FROM.map((from) => spawnHostile(from, lines, servers, attacks, blame));
   const [peer, stranger] = attackers;
-  if (peer === undefined || stranger === undefined) throw new Error("nobody attacks");
+  if (peer === undefined || stranger === undefined) throw new Error("both attackers must have been started");
   const killAll = (): void => {
     for (const each of attackers) each.kill("SIGKILL");
     uploads.kill();
     for (const each of servers) each.kill();
     lines.close();
   };
-  // Whatever ends the rig leaves no process and no namespace behind.
+  // Leave no process or network namespace behind, however the harness exits.
   process.once("exit", killAll);
   undo = async () => {
     for (const each of attackers) each.removeAllListeners("exit").kill("SIGKILL");
@@ -72,7 +76,7 @@ export async function makeField(
   return { servers, lines, judge, hostile: { peer, stranger }, attacks, uploads, busy: new Map() };
 }
 
-/** Who attacks, in a namespace of his own; what he says of his attacks is counted. */
+/** Starts an attacker process in its own network namespace, and records the results that it prints. */
 function spawnHostile(
   from: From,
   lines: Lines,
@@ -85,7 +89,7 @@ function spawnHostile(
   const words = [...process.execArgv, file, lines.addressOf(HOSTILE[from]), String(lines.port)];
   const child = spawn(command, [...first, process.execPath, ...words], {
     stdio: ["pipe", "pipe", "inherit"],
-    detached: true, // a Ctrl-C at a terminal is for the rig
+    detached: true, // Keeps Ctrl-C in a terminal from reaching the child.
   });
   createInterface({ input: child.stdout }).on("line", (line) => {
     const told = JSON.parse(line) as Attacked;
@@ -99,7 +103,7 @@ function spawnHostile(
   return child;
 }
 
-/** Attacks come to their end before servers do. */
+/** Waits for the running attacks to finish, then shuts down the servers. */
 export async function close({ servers, hostile }: Whole): Promise<void> {
   await Promise.all(
     Object.values(hostile).map(async (each) => {

@@ -1,9 +1,12 @@
 /**
- * A host without a key, as a process: it reads lines `ATTACK SERVER-ADDRESS MILLISECONDS`, does that, and says of each
- * attack, as a line of JSON, what came of it. What it learns of uploads it keeps, and sends again much later.
+ * Simulated attacker for chaos runs: a host without a key that targets the testbed's servers.
  *
- * Each attack shows that it has come to the server: by what the server says of datagrams that it has refused, by its answers,
- * or by connections that it has ended. A server whose page cannot be had, before or after, is away.
+ * It reads lines `ATTACK SERVER-ADDRESS MILLISECONDS` from stdin, runs each attack, and prints the result as a line of
+ * JSON. It remembers the signed uploads that it sees in listings, so that it can replay them much later.
+ *
+ * Each attack must collect evidence that it reached the server: the server's counters of refused datagrams, its
+ * responses, or connections that it closed. A server whose status page is unavailable before or after the attack counts
+ * as "away".
  *
  *     hostile.ts OWN-ADDRESS PORT
  */
@@ -25,7 +28,7 @@ const SOCKETS = 200;
 const CAPTURED_MAX = 2_000;
 const PAGE_MS_MAX = 5_000;
 
-/** What was sent, and what shows that it came; none: nothing does. */
+/** The number of attempts in an attack, and the evidence by kind that they reached the server. */
 type Sent = { readonly tries: number; readonly seen: Readonly<Record<string, number>> };
 type Page = {
   readonly datagrams_refused: { readonly unlisted: number; readonly undecodable: number };
@@ -33,10 +36,13 @@ type Page = {
 
 const captured = new Map<string, Signed>();
 const datagrams = await Datagrams.from(own, port);
-/** The machine id of one of the servers. */
+/** Returns the machine ID of a random real server. */
 const aServer = () => String(randomInt(1, 6)).padStart(32, "0");
 
-/** The one machine that a server believes to be at this address: of others it hears nothing. */
+/**
+ * The attacker's own machine ID. A server accepts only one ID per address, and ignores gossip from this address under
+ * any other.
+ */
 const OWN = "ee".repeat(16);
 
 const running = new Set<Promise<void>>();
@@ -44,7 +50,7 @@ for await (const line of createInterface({ input: process.stdin })) {
   const [attack, target = "", forText = ""] = line.split(" ");
   const known = ATTACKS.find((each) => each === attack);
   if (known === undefined) throw new Error(`no such attack: ${line}`);
-  // Several at once, each until its time is over.
+  // Attacks run concurrently, each until its deadline.
   const one = judged(known, target, performance.now() + Number(forText)).then((attacked) => {
     running.delete(one);
     process.stdout.write(`${JSON.stringify(attacked)}\n`);
@@ -57,15 +63,15 @@ process.exit(0);
 async function judged(attack: Attack, target: string, until: number): Promise<Attacked> {
   const none = { attack, target, begun: Date.now(), tries: 0, seen: {} };
   const before = await pageOf(target);
-  if (before === null) return { ...none, outcome: "away", how: "its page cannot be had" };
+  if (before === null) return { ...none, outcome: "away", how: "status page unavailable before the attack" };
   const sent = await run(attack, target, until).catch((error: unknown) =>
     error instanceof Error ? error : new Error(String(error)),
   );
   const after = await pageOf(target);
-  if (after === null) return { ...none, outcome: "away", how: "its page can be had no more" };
+  if (after === null) return { ...none, outcome: "away", how: "status page unavailable after the attack" };
   if (sent instanceof Error) {
     if (isAway(sent)) return { ...none, outcome: "away", how: sent.message };
-    // It is there, and has refused the connection or ended it: that is an answer.
+    // The server is up and rejected or reset the connection, which proves that the attack reached it.
     if (isEnded(sent))
       return { ...none, tries: 1, seen: { ended: 1 }, outcome: "reached", how: sent.message };
     return { ...none, outcome: "missed", how: sent.stack ?? sent.message };
@@ -75,7 +81,7 @@ async function judged(attack: Attack, target: string, until: number): Promise<At
     undecodable: after.datagrams_refused.undecodable - before.datagrams_refused.undecodable,
   };
   if (refused.unlisted < 0 || refused.undecodable < 0)
-    return { ...none, outcome: "away", how: "it has begun anew meanwhile" };
+    return { ...none, outcome: "away", how: "the server restarted during the attack" };
   const isOfDatagrams = attack === "garbage" || attack === "forged_gossip";
   const seen = isOfDatagrams ? { ...sent.seen, ...refused } : sent.seen;
   const reached = sent.tries > 0 && Object.values(seen).some((count) => count > 0);
@@ -104,8 +110,11 @@ async function run(attack: Attack, target: string, until: number): Promise<Sent>
 }
 
 /**
- * Forges gossip about every upload. The server counts the datagrams of a stranger; of a listed host it shows the made-up machine
- * among its peers. The same goes out in the names of real servers, which is not believed.
+ * Sends forged gossip about every known upload, under the attacker's own ID and under the IDs of real servers, which
+ * must be ignored.
+ *
+ * A server counts the datagrams of an unlisted host as refused. For a listed host, the evidence is that the fake
+ * machine appears among its peers.
  */
 async function forge(target: string, until: number): Promise<Sent> {
   await listing(target);
@@ -130,7 +139,9 @@ async function forge(target: string, until: number): Promise<Sent> {
   return { tries, seen: { believed: peers?.includes(OWN) === true ? 1 : 0 } };
 }
 
-/** Announces all images that it knows of, and one that there is not, and gives bytes that are not theirs. */
+/**
+ * Announces every known image and one that does not exist, then responds to index and block requests with bogus data.
+ */
 async function lie(target: string, until: number): Promise<Sent> {
   await listing(target);
   const liar = await Link.to(target, port, lies);
@@ -148,7 +159,7 @@ function lies(type: string, fields: Fields): Reply {
   return type === "GetBlock" ? { data: randomBytes(32_768) } : null;
 }
 
-/** Every upload that it ever saw, again, and an unsigned one. */
+/** Replays every upload seen so far, and sends one with an invalid signature. */
 async function replay(target: string, until: number): Promise<Sent> {
   await listing(target);
   const link = await Link.to(target, port);
@@ -173,7 +184,10 @@ async function replay(target: string, until: number): Promise<Sent> {
   return { tries, seen: { refused, known, ended } };
 }
 
-/** Many sockets whose header never ends; at last it does, and those that are still connected are answered. */
+/**
+ * Opens many connections with an unfinished HTTP header. At the deadline it completes the headers, and counts the
+ * closed and the answered connections.
+ */
 async function occupy(target: string, until: number): Promise<Sent> {
   const begun = "GET / HTTP/1.1\r\nHost: x\r\nX-Slow: ";
   const answered = new Set<Socket>();
@@ -206,14 +220,14 @@ async function pageOf(target: string): Promise<Page | null> {
   return text === null ? null : (JSON.parse(text) as Page);
 }
 
-/** Null when it cannot be had. */
+/** Fetches a status page as text. Returns null if the page is unavailable. */
 async function textOf(target: string, path: string): Promise<string | null> {
   try {
     const signal = AbortSignal.timeout(PAGE_MS_MAX);
     const answer = await fetch(`http://${target}:${port}${path}`, { signal });
     return answer.ok ? await answer.text() : null;
   } catch {
-    return null; // whatever it is: the server is not there for us
+    return null; // Any error counts as an unavailable server.
   }
 }
 

@@ -1,30 +1,34 @@
 /**
- * What may be seen on the disks of a chaos run. It knows what clients have uploaded and were told, and what `check.py`
- * says of a disk; nothing of the server's code.
+ * Checks the invariants of the servers' disks in a chaos run: no confirmed version is lost or rolled back, and nothing
+ * appears that was not uploaded.
+ *
+ * The checker is independent of the server's code. Its only inputs are the uploads, the confirmations that clients
+ * received, and the disk reports of `check.py`.
  */
 import { NOTHING, type Seen, type SeenPath } from "../../system/rig/seen.ts";
 import type { ServerNumber } from "./plan.ts";
 
-/** One upload by one client, whose end may be still to come. Moments are of the machine's clock. */
+/** One upload by one client, which may still be running. Times are Unix milliseconds on the host's clock. */
 export type Uploaded = {
   readonly path: string;
   readonly image: string;
-  /** It was signed between these. */
+  /** The upload was signed at some time between `from` and `to`. */
   readonly from: number;
   to: number;
   accepted: boolean;
-  /** Who has it, as it has said itself when the client asked; and when. */
+  /** The servers that confirmed the upload directly to the client, with the time of each confirmation. */
   readonly received: Map<ServerNumber, number>;
 };
 
+/** A consistent view of one server's disk, taken while the server is suspended. */
 export type Look = {
   readonly server: ServerNumber;
-  /** The server stood still from then until the look was over. */
+  /** Time of the snapshot. The server stayed suspended from then until the snapshot was complete. */
   readonly at: number;
   readonly seen: Seen;
-  /** Names in the directory of images. */
+  /** Entries of the image directory. */
   readonly names: readonly string[];
-  /** Names beside the server's own directories. */
+  /** Entries in the root of the server's disk. */
   readonly beside: readonly string[];
 };
 
@@ -33,7 +37,7 @@ const NOT_ITS_OWN = /^(db|site|lost\+found|ballast)$/;
 export class Judge {
   readonly #uploads: Uploaded[] = [];
   readonly #paths = new Set<string>();
-  /** By image: the time that it is signed with, as disks tell. */
+  /** Signature timestamp of each image, as read from the disks. */
   readonly #signed = new Map<string, number>();
   readonly #last = new Map<string, string>();
 
@@ -42,12 +46,12 @@ export class Judge {
     this.#paths.add(upload.path);
   }
 
-  /** A power cut may take what was there and was told to nobody. */
+  /** Forgets the last versions seen on a server, because a power cut may lose a version that was never confirmed. */
   powerCut(server: ServerNumber): void {
     for (const path of this.#paths) this.#last.delete(`${server} ${path}`);
   }
 
-  /** What is wrong on one disk at one moment, in words. */
+  /** Returns a description of each violation in one disk snapshot. */
   judge({ server, at, seen, names, beside }: Look): readonly string[] {
     const out = seen.wrong.map((each) => `server ${server}: ${each}`);
     for (const { signed } of Object.values(seen.paths))
@@ -60,13 +64,16 @@ export class Judge {
     if (foreign.length > 0) out.push(`server ${server}: foreign: ${[...new Set(foreign)].join(" ")}`);
     for (const path of this.#paths) {
       const own = seen.paths[path] ?? NOTHING;
-      out.push(...this.#judgePath(server, path, own, at).map((what) => `server ${server}, ${path}: ${what}`));
+      out.push(...this.#checkPath(server, path, own, at).map((what) => `server ${server}, ${path}: ${what}`));
       if (own.tree !== null) this.#last.set(`${server} ${path}`, own.tree);
     }
     return out;
   }
 
-  /** What keeps the servers from being all alike and at rest; nothing when they are. */
+  /**
+   * Returns the reasons why the servers have not converged: different trees, pending uploads or leftovers. Returns an
+   * empty list once they have.
+   */
   unlike(looks: readonly Look[]): readonly string[] {
     const out: string[] = [];
     for (const path of this.#paths) {
@@ -81,7 +88,7 @@ export class Judge {
     return out;
   }
 
-  /** Of servers that are alike: where what they have is not the newest of what clients were told to be there. */
+  /** For converged servers, reports each path whose version is older than a confirmed upload. */
   notTheWinner(looks: readonly Look[]): readonly string[] {
     const out: string[] = [];
     for (const path of this.#paths) {
@@ -107,7 +114,7 @@ export class Judge {
     };
   }
 
-  #judgePath(server: ServerNumber, path: string, own: SeenPath, at: number): readonly string[] {
+  #checkPath(server: ServerNumber, path: string, own: SeenPath, at: number): readonly string[] {
     const { tree, state, promised } = own;
     const out: string[] = [];
     const told = this.#uploads.filter(
@@ -117,7 +124,7 @@ export class Judge {
       if (told.length > 0) out.push("lost: a client was told that an image is here, and none is");
       return out;
     }
-    if (this.#of(path, tree) === undefined) return [`${short(tree)} was never uploaded there`];
+    if (this.#findUpload(path, tree) === undefined) return [`${short(tree)} was never uploaded there`];
     if (state !== tree && promised !== tree)
       out.push(`${short(tree)} is there, and ${short(state)} and ${short(promised)} are promised`);
     const lost = told.find((each) => this.#isOlder(path, tree, each.image));
@@ -129,16 +136,19 @@ export class Judge {
     return out;
   }
 
-  /** Certainly older: by what both are signed with, or because one was over before the other began. */
+  /**
+   * Returns true if `image` is certainly older: by signature timestamp or, if one is unknown, because it was signed
+   * before the other upload began.
+   */
   #isOlder(path: string, image: string, than: string): boolean {
     if (image === than) return false;
     const [a, b] = [this.#signed.get(image), this.#signed.get(than)];
     if (a !== undefined && b !== undefined) return a < b || (a === b && image < than);
-    const [first, second] = [this.#of(path, image), this.#of(path, than)];
+    const [first, second] = [this.#findUpload(path, image), this.#findUpload(path, than)];
     return first !== undefined && second !== undefined && first.to < second.from;
   }
 
-  #of(path: string, image: string): Uploaded | undefined {
+  #findUpload(path: string, image: string): Uploaded | undefined {
     return this.#uploads.find((each) => each.path === path && each.image === image);
   }
 }

@@ -1,36 +1,45 @@
-/** The lines between the servers of a chaos run, each in a network namespace of its own. Needs root and `ip`. */
+/**
+ * The network of a chaos run: one network namespace per host, with links that can be cut in either direction. Requires
+ * root and `ip`.
+ */
 import { execFileSync } from "node:child_process";
 import { namespacePlace, type Place } from "../../rig/place.ts";
 import { type From, type Line, SERVERS, type ServerNumber } from "./plan.ts";
 
 const ROW = 1;
-/** Those who attack: at an address that all servers list and where no server is, and at one that nobody lists. */
+/**
+ * Host numbers of the two attackers. All servers list the address of `peer`, although no server runs there; no server
+ * lists the other address.
+ */
 export const HOSTILE: Readonly<Record<From, number>> = {
   peer: SERVERS.length + 1,
   stranger: SERVERS.length + 2,
 };
-/** Nobody on the bridge has it: what is sent there is lost, as on a line, and the sender hears nothing of it. */
+/** A MAC address that no host on the bridge has. Packets sent to it are dropped silently, as on a broken link. */
 const NOWHERE = "02:00:00:00:00:99";
 
 export class Lines {
-  readonly #place: Place = namespacePlace(ROW, HOSTILE.stranger);
-  /** A line may be cut for several reasons: it is whole again when the last of them has gone. */
+  readonly #namespaces: Place = namespacePlace(ROW, HOSTILE.stranger);
+  /** Number of active faults per link. A link is restored when its last fault ends. */
   readonly #cuts = new Map<string, number>();
 
   get port(): number {
-    return this.#place.port;
+    return this.#namespaces.port;
   }
 
   addressOf(node: number): string {
-    return this.#place.addressOf(node);
+    return this.#namespaces.addressOf(node);
   }
 
-  /** A command in the namespace of a node, which keeps no mount alive, as `ip netns exec` would. */
+  /**
+   * Returns a command prefix that enters a host's network namespace. Unlike `ip netns exec`, `nsenter` does not keep
+   * mounts alive.
+   */
   under(node: number): readonly string[] {
     return ["nsenter", `--net=/run/netns/${this.#nameOf(node)}`];
   }
 
-  /** What the first sends to the second is lost from now on. */
+  /** Drops all packets from the link's first server to its second. */
   cut(line: Line): void {
     const count = (this.#cuts.get(String(line)) ?? 0) + 1;
     this.#cuts.set(String(line), count);
@@ -48,7 +57,7 @@ export class Lines {
   }
 
   close(): void {
-    this.#place.close();
+    this.#namespaces.close();
   }
 
   #neighbour([from, to]: Line, what: string, how: readonly string[]): void {
@@ -57,7 +66,7 @@ export class Lines {
   }
 
   #nameOf(node: number): string {
-    const name = this.#place.under(node)[3];
+    const name = this.#namespaces.under(node)[3];
     if (name === undefined) throw new Error(`node ${node} has no namespace`);
     return name;
   }

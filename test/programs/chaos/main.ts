@@ -1,4 +1,6 @@
-/** `npm run chaos`: see `--help`. */
+/**
+ * Entry point of `npm run chaos`, which injects faults into a cluster of real servers. See `--help` for the options.
+ */
 import { randomInt } from "node:crypto";
 import { build } from "../../adapters/built.ts";
 import { EXIT_OF, isInHub, runInHub } from "../../rig/place.ts";
@@ -34,7 +36,7 @@ async function run({ minutes, plant, json, ...options }: Options): Promise<numbe
   const say = (text: string): void => void process.stderr.write(`${text}\n`);
   const summary = await runChaos({ minutes, seed, plant }, say).catch((error: unknown) => {
     if (stopping === null) throw error;
-    return stopping; // what fails because all is taken away is no news
+    return stopping; // Errors during the teardown after a signal are expected.
   });
   process.stdout.write(json ? `${JSON.stringify(objectOf(summary))}\n` : textOf(summary));
   return summary.wrong.length === 0 ? 0 : 1;

@@ -1,7 +1,8 @@
-/** The command line of `npm run chaos`. */
+/** Parses the command line of `npm run chaos`. */
 import { parseArgs } from "node:util";
 import { refuse, wholeNumber } from "../../usage.ts";
 
+/** Violations that `--plant` can inject, to prove that the checker detects them. */
 export const PLANTS = ["content", "lost", "foreign", "rollback"] as const;
 export type Plant = (typeof PLANTS)[number];
 export type Options = {

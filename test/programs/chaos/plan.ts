@@ -1,31 +1,31 @@
-/** What is done to the servers of a chaos run, and when: drawn from a seed, before anything runs. */
+/** Generates the fault schedule of a chaos run from a seed, before any server starts. */
 import type { Journal } from "../../system/rig/disk.ts";
 import { below, keyed, type Prng, sample, shuffle } from "../../../kernel/prng.ts";
 
 export const SERVERS = [1, 2, 3, 4, 5] as const;
 export type ServerNumber = (typeof SERVERS)[number];
 
-/** What befalls one server; no other of these at the same time. */
+/** Faults that affect a single server. A server has at most one of them at a time. */
 export const SERVER_FAULTS = [
-  "kill", // SIGKILL, and a new start
-  "power_cut", // SIGKILL, and what was not synced is lost
-  "restart", // SIGTERM, and a new start
-  "pause", // SIGSTOP, SIGCONT
+  "kill", // SIGKILL, then a restart.
+  "power_cut", // SIGKILL, and unsynced data is lost.
+  "restart", // SIGTERM, then a restart.
+  "pause", // SIGSTOP, then SIGCONT.
   "disk_full",
   "clock_back",
   "clock_forward",
-  "link_down", // the server's own: nobody reaches it
+  "link_down", // The server's network interface goes down.
 ] as const;
-/** What befalls the lines between them. */
+/** Faults that affect the network links between servers. */
 export const LINE_FAULTS = [
-  "one_way", // what one sends to another does not arrive
-  "cut", // neither does what comes back
-  "partition", // two servers on one side, three on the other
+  "one_way", // Drops packets between two servers in one direction.
+  "cut", // Drops packets between two servers in both directions.
+  "partition", // Separates two servers from the other three.
 ] as const;
-/** What somebody without a key does; see `hostile.ts`. */
+/** Attacks by a host that has no key. `hostile.ts` implements them. */
 export const ATTACKS = ["garbage", "forged_gossip", "false_blocks", "replay", "slow_sockets"] as const;
 
-/** Who it is: somebody at a listed address, or a machine that nobody knows. */
+/** Origins of an attack: an address in the peer list, or an unlisted host (`stranger`). */
 export const FROM = ["peer", "stranger"] as const;
 
 export type From = (typeof FROM)[number];
@@ -36,9 +36,9 @@ export type LineFault = (typeof LINE_FAULTS)[number];
 type OnServer = {
   readonly kind: ServerFault;
   readonly server: ServerNumber;
-  /** By how much a clock is wrong. */
+  /** Size of the clock offset, for clock faults. */
   readonly sizeMs: number;
-  /** What becomes of it at a power cut: one kind after the other. */
+  /** Whether the file system's journal survives a power cut. Consecutive power cuts alternate. */
   readonly journal: Journal;
 };
 type Times = { readonly atMs: number; readonly forMs: number };
@@ -51,10 +51,10 @@ export type Fault =
       readonly from: From;
       readonly server: ServerNumber;
     });
-/** From the first to the second. */
+/** A directed network link, from the first server to the second. */
 export type Line = readonly [ServerNumber, ServerNumber];
 
-/** Enough are left to take an upload. */
+/** Maximum number of servers with a fault at the same time, so that enough remain to accept uploads. */
 const HIT_MAX = 2;
 const GAP_MS = [2_000, 5_000] as const;
 const LAST_MS = [2_000, 15_000] as const;
@@ -62,7 +62,7 @@ const YEAR_MS = 365 * 86_400_000;
 const STEPS_MS = [61_000, 3_600_000, 2 * 86_400_000, YEAR_MS] as const;
 const ROUND = SERVER_FAULTS.length + LINE_FAULTS.length + 1;
 
-/** Faults in the order of their beginning, the first at `fromMs`; none lasts beyond `toMs`. */
+/** Returns faults ordered by start time. The first starts at `fromMs`, and all end by `toMs`. */
 export function planFaults(seed: number, fromMs: number, toMs: number): readonly Fault[] {
   const dice = keyed(seed, "chaos");
   const out: Fault[] = [];
@@ -83,7 +83,7 @@ export function planFaults(seed: number, fromMs: number, toMs: number): readonly
   return out;
 }
 
-/** Takes a kind from the deck, so that all kinds come equally often. */
+/** Draws the next fault kind from a shuffled deck, so that all kinds occur equally often. */
 function draw(
   dice: Prng,
   deck: string[],
@@ -106,13 +106,13 @@ function draw(
     return { ...times, kind, server, sizeMs: pick(dice, STEPS_MS), journal };
   }
   if (kind === "hostile") {
-    // By turns, so that each comes from each.
+    // Rotate through both lists, so that every attack comes from every origin.
     const attack = ATTACKS[attacks % ATTACKS.length] ?? ATTACKS[0];
     const from = FROM[attacks % FROM.length] ?? FROM[0];
     return { ...times, kind, attack, from, server: pick(dice, SERVERS) };
   }
   const [a, b, ...others] = shuffle(dice, SERVERS);
-  if (a === undefined || b === undefined) throw new Error("there are no two servers");
+  if (a === undefined || b === undefined) throw new Error("a link fault needs at least two servers");
   if (kind === "one_way") return { ...times, kind, lines: [[a, b]] };
   if (kind === "cut") return { ...times, kind, lines: bothWays([a], [b]) };
   return { ...times, kind: "partition", lines: bothWays([a, b], others) };

@@ -1,4 +1,7 @@
-/** What must not happen, done by hand to a server that stands still. */
+/**
+ * Implements `--plant`: deliberately corrupts the disk of a suspended server, to prove that the checker detects the
+ * violation.
+ */
 import { cpSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { Plant } from "./options.ts";
@@ -6,7 +9,7 @@ import type { Uploads } from "./uploads.ts";
 
 export function plantIn(images: string, plant: Plant, uploads: Uploads): void {
   const name = readdirSync(images).find((each) => !each.startsWith("."));
-  if (name === undefined) throw new Error("there is no image to spoil");
+  if (name === undefined) throw new Error("there is no image to corrupt");
   const path = join(images, name);
   switch (plant) {
     case "content": {
@@ -21,7 +24,7 @@ export function plantIn(images: string, plant: Plant, uploads: Uploads): void {
       writeFileSync(join(images, "passwd"), "root");
       return;
     case "rollback": {
-      // The first image of the run at that path: uploaded once, and long since replaced.
+      // Restore the first image that was uploaded to this path, which has long been replaced.
       const first = uploads.first.get(`/site/${name}`);
       if (first === undefined) throw new Error(`nothing was ever uploaded to ${name}`);
       rmSync(path, { recursive: true });

@@ -1,11 +1,11 @@
-/** What is said of a chaos run at its end. */
+/** Formats the summary of a chaos run as text or JSON. */
 import type { AttackCount } from "./attacks.ts";
 import type { Judge } from "./judge.ts";
 import { type Fault, LINE_FAULTS, SERVER_FAULTS } from "./plan.ts";
 
-/** Fewer before the first fault, or in any minute, and the run does not count. */
+/** Minimum upload rate, both before the first fault and in every minute. A run with less load is invalid. */
 export const UPLOADS_A_MINUTE = 20;
-/** Of one server, whatever is done to it. */
+/** Limit on the peak resident memory of each server, under any fault. */
 export const MEBIBYTES_MAX = 256;
 
 export type Summary = {
@@ -14,13 +14,13 @@ export type Summary = {
   readonly faults: readonly Fault[];
   readonly attacks: Readonly<Record<string, AttackCount>>;
   readonly figures: ReturnType<Judge["figures"]>;
-  /** Uploads a minute that were received before the first fault. */
+  /** Confirmed uploads per minute before the first fault. */
   readonly before: number;
-  /** Uploads that were begun in each minute. */
+  /** Number of uploads started in each minute. */
   readonly perMinute: readonly number[];
-  /** Disks that were looked at. */
+  /** Number of disk snapshots that were checked. */
   readonly looks: number;
-  /** From the end of the last fault until all servers were alike and at rest. */
+  /** Time from the end of the last fault until all servers had converged. */
   readonly settledMs: number;
   readonly mebibytes: readonly number[];
   readonly wrong: readonly string[];

@@ -1,4 +1,7 @@
-/** One chaos run: quiet at first, then faults, then all is mended and must become alike. */
+/**
+ * Drives one chaos run: a fault-free warm-up, then scheduled faults under continuous uploads, then a final phase in
+ * which all servers must converge.
+ */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -89,7 +92,9 @@ export async function runChaos(
   return { seed, minutes, faults, attacks, figures, before, perMinute, looks, settledMs, mebibytes, wrong };
 }
 
-/** From its beginning to its end; what befalls one server comes one after the other. */
+/**
+ * Injects one fault at its scheduled time and reverts it after its duration. Faults on the same server run in sequence.
+ */
 async function trouble(
   field: Whole,
   fault: Fault,
@@ -131,7 +136,7 @@ async function settle(
   }
 }
 
-/** Whatever was, one more upload to each path reaches everybody. */
+/** Checks that the cluster still works after all faults: a final upload to each path must reach every server. */
 async function uploadLast(
   field: Whole,
   lookAll: () => Promise<readonly Look[]>,
@@ -141,7 +146,7 @@ async function uploadLast(
   const dice = keyed(seed, "last");
   const images = new Map<string, string>();
   for (const path of PATHS) {
-    // Not "all": the peer lists also name an attacker, which confirms nothing.
+    // `--confirm all` would never succeed, because the peer lists include an attacker that confirms nothing.
     const confirm = String(SERVERS.length);
     const { status, image } = await field.uploads.upload(path, sample(dice, SERVERS, 1), confirm);
     if (status !== 0) blame(`${path}: the last upload ended with ${status}`);

@@ -1,4 +1,7 @@
-/** One real server of a chaos run: its namespace, its file system, its clock, and what is done to it. */
+/**
+ * One real server of a chaos run, with its own network namespace, file system and clock, and the operations that inject
+ * faults into it.
+ */
 import { spawnSync } from "node:child_process";
 import {
   appendFileSync,
@@ -21,45 +24,45 @@ import { stopped } from "./stop.ts";
 
 const DISK_MEGABYTES = 96;
 const START_MS_MAX = 60_000;
-/** More than a server gives itself to end, on a machine that is slow. */
+/** Longer than the server's own shutdown timeout, even on a slow machine. */
 const STOP_MS_MAX = 60_000;
 const FILL = 'head -c 1G /dev/zero >"$1"; sync -f "$1"';
 
 export type Told = {
-  /** It has ended, and nobody has asked for it. */
+  /** Called when the server exits without having been stopped. */
   ended(what: string): void;
-  /** It was asked to end, and had to be killed. */
+  /** Called when the server did not exit after SIGTERM and had to be killed. */
   stuck(what: string): void;
 };
 
 export class ChaosServer {
   readonly number: ServerNumber;
-  readonly #lines: Lines;
-  readonly #folder: string;
+  readonly #network: Lines;
+  readonly #directory: string;
   readonly #disk: Disk;
-  readonly #told: Told;
+  readonly #callbacks: Told;
   #running: Running | null = null;
   #paused = false;
   #full = false;
   #mib = 0;
-  /** Ends as they are asked for. */
-  #asked = false;
+  /** True if the harness stopped the server, so that its exit is expected. */
+  #stopRequested = false;
   #closed = false;
   #upSince = 0;
 
   constructor(number: ServerNumber, lines: Lines, folder: string, publicKey: string, told: Told) {
     this.number = number;
-    this.#lines = lines;
-    this.#folder = join(folder, `server-${number}`);
-    this.#told = told;
-    mkdirSync(this.#folder, { recursive: true });
-    const image = join(this.#folder, "disk.img");
+    this.#network = lines;
+    this.#directory = join(folder, `server-${number}`);
+    this.#callbacks = told;
+    mkdirSync(this.#directory, { recursive: true });
+    const image = join(this.#directory, "disk.img");
     makeImage(image, DISK_MEGABYTES);
-    this.#disk = mountImage(image, join(this.#folder, "disk"));
+    this.#disk = mountImage(image, join(this.#directory, "disk"));
     mkdirSync(join(this.#disk.root, "db"));
     const peers = [...SERVERS, HOSTILE.peer].map((each) => lines.addressOf(each));
     const directories = { site: { directory: this.images } };
-    writeConfig(join(this.#folder, "config"), { masterKeys: [publicKey], peers, directories });
+    writeConfig(join(this.#directory, "config"), { masterKeys: [publicKey], peers, directories });
     this.setClock(0);
   }
 
@@ -67,53 +70,53 @@ export class ChaosServer {
     return join(this.#disk.root, "site");
   }
 
-  /** The most that it ever had resident. */
+  /** Peak resident memory of the server across all restarts, in MiB. */
   get mebibytes(): number {
     return Math.max(this.#mib, this.#memory());
   }
 
   async start(): Promise<void> {
     if (this.#running !== null || this.#closed) return;
-    this.#asked = false;
+    this.#stopRequested = false;
     const command = serverCommand({
-      config: join(this.#folder, "config"),
+      config: join(this.#directory, "config"),
       db: join(this.#disk.root, "db"),
-      host: this.#lines.addressOf(this.number),
-      port: this.#lines.port,
+      host: this.#network.addressOf(this.number),
+      port: this.#network.port,
       number: this.number,
     });
-    const words = [...this.#lines.under(this.number), ...command];
-    const running = start([...words, "--override-clock", join(this.#folder, "clock")], { group: true });
+    const words = [...this.#network.under(this.number), ...command];
+    const running = start([...words, "--override-clock", join(this.#directory, "clock")], { group: true });
     this.#running = running;
     this.#upSince = Date.now();
     void running.ended.then(() => {
       this.#running = null;
-      // The folder stays when something was wrong.
-      if (existsSync(this.#folder)) appendFileSync(join(this.#folder, "log"), running.log());
-      if (!this.#asked)
-        this.#told.ended(`server ${this.number} ended with ${running.end()}: ${lastLineOf(running)}`);
+      // Save the log, because the directory is preserved after a failed run.
+      if (existsSync(this.#directory)) appendFileSync(join(this.#directory, "log"), running.log());
+      if (!this.#stopRequested)
+        this.#callbacks.ended(`server ${this.number} ended with ${running.end()}: ${lastLineOf(running)}`);
     });
     await listens(running, START_MS_MAX);
   }
 
-  /** One that does not end is told with what it is doing, and killed. */
+  /** Stops the server. If it does not exit in time, reports the state of its threads and kills it. */
   async stop(signal: "SIGKILL" | "SIGTERM"): Promise<void> {
     const running = this.#running;
     if (running === null) return;
     this.#mib = this.mebibytes;
-    this.#asked = true;
+    this.#stopRequested = true;
     const doing = await stopped(running, signal, STOP_MS_MAX);
     if (doing === null) return void (await running.ended);
     const what = `server ${this.number} ${doing}; ${lastLineOf(running)}`;
     if (signal === "SIGKILL") throw new Error(what);
-    this.#told.stuck(what);
+    this.#callbacks.stuck(what);
     await this.stop("SIGKILL");
   }
 
   async cutPower(journal: Journal): Promise<void> {
     await this.stop("SIGKILL");
     this.#disk.cut(journal);
-    this.makeRoom(); // that there was room again may not have reached the disk
+    this.makeRoom(); // The power cut may have undone an earlier deletion of the ballast file.
   }
 
   pause(): void {
@@ -127,7 +130,7 @@ export class ChaosServer {
     this.#running?.signal("SIGCONT");
   }
 
-  /** To the last byte, those included that only root may have. */
+  /** Fills the disk completely, including the blocks reserved for root. */
   fill(): void {
     this.#full = true;
     spawnSync("sh", ["-c", FILL, "sh", this.#ballast()]);
@@ -138,7 +141,7 @@ export class ChaosServer {
     rmSync(this.#ballast(), { force: true });
   }
 
-  /** Since when it runs without a break, by the machine's clock. */
+  /** Unix time in milliseconds since which the server has run without interruption. */
   get upSince(): number {
     return this.#upSince;
   }
@@ -148,16 +151,19 @@ export class ChaosServer {
   }
 
   setClock(offsetMs: number): void {
-    writeFileSync(join(this.#folder, "clock"), `${offsetMs}\n`);
+    writeFileSync(join(this.#directory, "clock"), `${offsetMs}\n`);
   }
 
-  /** What its disk shows while it stands still; `before` may change something then. */
+  /**
+   * Suspends the server and takes a snapshot of its disk. `before` runs while the server is suspended, and may modify
+   * the disk.
+   */
   async look(before: () => void = () => undefined): Promise<Look> {
     const running = this.#running;
     running?.signal("SIGSTOP");
     try {
       if (running !== null)
-        await until("it stands still", () => running.end() !== null || isStill(running.pid));
+        await until("the server is suspended", () => running.end() !== null || isStill(running.pid));
       before();
       const at = Date.now();
       const { root } = this.#disk;
@@ -168,19 +174,19 @@ export class ChaosServer {
     }
   }
 
-  /** At once, and nobody waits for it. */
+  /** Kills the server without waiting for it to exit. */
   kill(): void {
-    this.#asked = true;
+    this.#stopRequested = true;
     this.#running?.signal("SIGKILL");
   }
 
   async close(): Promise<void> {
-    this.#closed = true; // it is not started again
+    this.#closed = true; // Prevents any further restart.
     await this.stop("SIGKILL");
     this.#disk.end();
   }
 
-  /** The same in the middle of a run, whatever is being done to it. */
+  /** Like `close`, but for an interrupted run, in which a fault may still be active. */
   async drop(): Promise<void> {
     this.#closed = true;
     await this.stop("SIGKILL");
@@ -196,7 +202,7 @@ export class ChaosServer {
       const status = readFileSync(`/proc/${this.#running?.pid}/status`, "utf8");
       return Math.ceil(Number(/^VmHWM:\s+(\d+) kB/m.exec(status)?.[1] ?? 0) / 1024);
     } catch {
-      return 0; // it has just ended
+      return 0; // The process has just exited.
     }
   }
 }
@@ -210,6 +216,6 @@ function isStill(pid: number): boolean {
     const tasks = `/proc/${pid}/task`;
     return readdirSync(tasks).every((each) => /\) T /.test(readFileSync(`${tasks}/${each}/stat`, "utf8")));
   } catch {
-    return false; // a thread has just ended
+    return false; // A thread has just exited.
   }
 }

@@ -1,10 +1,13 @@
-/** Ends a process, and does not wait in vain for one that does not end. */
+/** Stops a process with a timeout, and describes its threads if it does not exit. */
 import { readdirSync, readFileSync } from "node:fs";
 import { pause, type Running } from "../../rig/process.ts";
 
 const LOOK_MS = 10;
 
-/** @returns null when it has ended in time, else what it is doing */
+/**
+ * Sends a signal and waits for the process to exit. Returns null if it exits in time, and otherwise a description of
+ * its threads.
+ */
 export async function stopped(
   running: Running,
   signal: NodeJS.Signals,
@@ -17,7 +20,7 @@ export async function stopped(
   return hasEnded() ? null : `has not ended ${msMax} ms after ${signal}: ${stateOf(running.pid)}`;
 }
 
-/** What the system says of each thread of a process: its name, its state, and the call that it is in. */
+/** Reads the name, state and wait channel of each thread of a process from `/proc`. */
 function stateOf(pid: number): string {
   try {
     const tasks = `/proc/${pid}/task`;

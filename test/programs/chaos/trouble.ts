@@ -1,4 +1,4 @@
-/** Does to servers and lines what a plan says, and undoes it. */
+/** Applies the scheduled faults to the servers and the network, and reverts them. */
 import type { ChildProcess } from "node:child_process";
 import { unreachable } from "../../../kernel/assert.ts";
 import type { Judge } from "./judge.ts";
@@ -15,7 +15,7 @@ export type Field = {
 
 type FaultOf<Kind> = Extract<Fault, { readonly kind: Kind }>;
 
-/** Begins a fault; what is returned ends it. */
+/** Injects a fault, and returns a function that reverts it. */
 export async function begin(field: Field, fault: Fault): Promise<() => void | Promise<void>> {
   const { lines, hostile } = field;
   switch (fault.kind) {

@@ -1,4 +1,7 @@
-/** Clients that upload all the time, each to some servers, and what they were told. */
+/**
+ * The workload of a chaos run: clients that continuously upload to random servers, and record which servers confirm
+ * each upload.
+ */
 import { type ChildProcess, spawn } from "node:child_process";
 import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -11,55 +14,58 @@ import { SERVERS, type ServerNumber } from "./plan.ts";
 
 const NAMES = Array.from({ length: 12 }, (_, at) => `dir-${at}`);
 export const PATHS = NAMES.map((name) => `/site/${name}`);
-const SIZES = [0, 1, 500, 20_000, 32_768, 65_537, 200_000]; // around one block, and some blocks
+const SIZES = [0, 1, 500, 20_000, 32_768, 65_537, 200_000]; // File sizes up to a few blocks.
 const AT_ONCE_MAX = 12;
 const DEADLINE = "25s";
-/** What is only said of a server by gossip counts for nothing here: a listed peer can say that, too. */
+/**
+ * Maximum value for `--confirm`. Only direct confirmations count, because a listed attacker can forge receipts in
+ * gossip.
+ */
 const CONFIRMED_MAX = 3;
 
 export class Uploads {
-  readonly #folder: string;
-  readonly #lines: Lines;
-  readonly #judge: Judge;
+  readonly #directory: string;
+  readonly #network: Lines;
+  readonly #checker: Judge;
   readonly #keyFile: string;
-  readonly #dice: Prng;
-  /** The first tree of each path. */
+  readonly #prng: Prng;
+  /** The source directory of the first upload to each path. */
   readonly first = new Map<string, string>();
   readonly begun: number[] = [];
-  /** Ends of those that at least one server has received. */
+  /** Completion times of the uploads that at least one server confirmed. */
   readonly done: number[] = [];
   readonly #clients = new Set<ChildProcess>();
   #running = 0;
   #nth = 0;
 
   constructor(folder: string, lines: Lines, judge: Judge, keyFile: string, seed: number) {
-    this.#folder = join(folder, "sources");
-    this.#lines = lines;
-    this.#judge = judge;
+    this.#directory = join(folder, "sources");
+    this.#network = lines;
+    this.#checker = judge;
     this.#keyFile = keyFile;
-    this.#dice = keyed(seed, "uploads");
-    mkdirSync(this.#folder);
+    this.#prng = keyed(seed, "uploads");
+    mkdirSync(this.#directory);
   }
 
-  /** One upload by chance, or two of one path at once. */
+  /** Starts one random upload, or sometimes two concurrent uploads to the same path. */
   beginSome(): void {
-    const [path = ""] = sample(this.#dice, PATHS, 1);
-    const twice = chance(this.#dice, 1, 6);
+    const [path = ""] = sample(this.#prng, PATHS, 1);
+    const twice = chance(this.#prng, 1, 6);
     for (let left = twice ? 2 : 1; left > 0 && this.#running < AT_ONCE_MAX; left--) {
-      const count = 1 + below(this.#dice, 3);
-      const confirm = String(1 + below(this.#dice, CONFIRMED_MAX));
-      void this.upload(path, sample(this.#dice, SERVERS, count), confirm);
+      const count = 1 + below(this.#prng, 3);
+      const confirm = String(1 + below(this.#prng, CONFIRMED_MAX));
+      void this.upload(path, sample(this.#prng, SERVERS, count), confirm);
     }
   }
 
-  /** @returns the exit status of the client, and what it uploaded */
+  /** Uploads a new tree, and returns the client's exit status and the image ID. */
   async upload(
     path: string,
     to: readonly ServerNumber[],
     confirm: string,
   ): Promise<{ status: number | null; image: string }> {
     this.#running += 1;
-    const tree = this.#plant(path);
+    const tree = this.#createTree(path);
     const upload: Uploaded = {
       path,
       image: idOf(tree),
@@ -68,11 +74,20 @@ export class Uploads {
       accepted: false,
       received: new Map(),
     };
-    this.#judge.begin(upload);
+    this.#checker.begin(upload);
     this.begun.push(upload.from);
-    const args = ["--port", String(this.#lines.port), "sync", "-i", this.#keyFile, "--json", "-t", DEADLINE];
+    const args = [
+      "--port",
+      String(this.#network.port),
+      "sync",
+      "-i",
+      this.#keyFile,
+      "--json",
+      "-t",
+      DEADLINE,
+    ];
     args.push("--confirm", confirm);
-    const hosts = to.map((each) => this.#lines.addressOf(each));
+    const hosts = to.map((each) => this.#network.addressOf(each));
     const child = spawn(process.execPath, [CLIENT, ...args, "--replace", `${tree}:${path}`, ...hosts], {
       stdio: ["ignore", "pipe", "ignore"],
     });
@@ -81,7 +96,7 @@ export class Uploads {
     child.stdout.on("data", (bytes: Buffer) => {
       const lines = (rest + bytes.toString()).split("\n");
       rest = lines.pop() ?? "";
-      for (const line of lines) hear(this.#lines, upload, line);
+      for (const line of lines) hear(this.#network, upload, line);
     });
     const status = await new Promise<number | null>((done) => child.once("close", done));
     this.#clients.delete(child);
@@ -92,7 +107,7 @@ export class Uploads {
     return { status, image: upload.image };
   }
 
-  /** At once, and nobody waits for them. */
+  /** Kills all clients without waiting for them to exit. */
   kill(): void {
     for (const each of this.#clients) each.kill("SIGKILL");
   }
@@ -101,14 +116,14 @@ export class Uploads {
     return this.#running;
   }
 
-  /** No two trees are alike, and each shares most of its files with the one before. */
-  #plant(path: string): string {
-    const tree = join(this.#folder, String(++this.#nth));
+  /** Creates a unique source tree that shares many of its files with earlier trees for the same path. */
+  #createTree(path: string): string {
+    const tree = join(this.#directory, String(++this.#nth));
     mkdirSync(join(tree, "in"), { recursive: true });
     writeFileSync(join(tree, "number"), String(this.#nth));
     for (const at of [1, 2, 3, 4]) {
-      const version = chance(this.#dice, 1, 2) ? this.#nth : 0;
-      const size = SIZES[version === 0 ? at : below(this.#dice, SIZES.length)] ?? 0;
+      const version = chance(this.#prng, 1, 2) ? this.#nth : 0;
+      const size = SIZES[version === 0 ? at : below(this.#prng, SIZES.length)] ?? 0;
       const line = `${path} ${at} ${version}\n`;
       writeFileSync(
         join(tree, at % 2 === 0 ? `in/${at}` : String(at)),
@@ -128,6 +143,6 @@ function hear(lines: Lines, upload: Uploaded, line: string): void {
   }
   if (told.type !== "confirmed") return;
   const server = SERVERS.find((each) => told.host?.startsWith(`${lines.addressOf(each)}:`));
-  if (server === undefined) throw new Error(`confirmed by ${told.host}, which is no server`);
+  if (server === undefined) throw new Error(`confirmed by ${told.host}, which is not a server`);
   if (!upload.received.has(server)) upload.received.set(server, Date.now());
 }

@@ -1,7 +1,9 @@
 /**
- * Kernels of servers on one virtual time, with lines, disks and signatures that cost next to nothing: a hundred thousand
- * clusters are tried in minutes. What the simulator has and this has not, faults of disks, crashes and the storage
- * programs, plays no part in which upload wins, and would make a schedule three times as slow.
+ * A lightweight cluster for conflict testing: real server kernels on a virtual clock, with a trivial network, disk and
+ * signature scheme.
+ *
+ * It runs a hundred thousand schedules in minutes. Unlike the simulator, it has no disk faults, crashes or storage
+ * routines. They do not affect which upload wins, and would make each schedule three times slower.
  */
 import { createHash } from "node:crypto";
 import { DEFAULT_LIMITS, DEFAULT_SETTINGS } from "../../../kernel/config.ts";
@@ -28,11 +30,11 @@ const PORT = 24_783;
 export type Server = { readonly node: NodeState; readonly disk: ToyDisk };
 export type Cluster = {
   readonly servers: readonly Server[];
-  /** Uploads that some server has accepted, by their places in the schedule. */
+  /** Positions in the schedule of the uploads that at least one server accepted. */
   readonly accepted: ReadonlySet<number>;
-  /** Until a moment of the virtual time, in milliseconds. */
+  /** Runs the cluster until the virtual clock reaches `ms`. */
   runUntil(ms: number): void;
-  /** Nothing is on its way, and no disk is at work. */
+  /** Returns true if no frame is in flight and no disk or other operation is pending. */
   isAtRest(): boolean;
 };
 
@@ -55,7 +57,10 @@ export function runSchedule(schedule: Schedule): Cluster {
   const peers: Peer[] = [];
   const even = addresses.map(() => 2);
 
-  /** Nothing is lost between the two for ever: what is said on a connection meanwhile comes when they meet again. */
+  /**
+   * Returns true if the partition separates two hosts now. Frames on an open connection are delayed until it heals,
+   * never lost.
+   */
   function apart(a: number, b: number): boolean {
     if (split === null || now < split.from || now >= split.to || a >= count || b >= count) return false;
     return split.some.includes(a) !== split.some.includes(b);
@@ -150,7 +155,7 @@ export function runSchedule(schedule: Schedule): Cluster {
         case "close":
           return close(at, effect.conn);
         case "disk":
-          // One after the other, as a disk does with what concerns one path.
+          // Requests complete in order, as they do on a real disk for a single path.
           diskAt = Math.max(diskAt, now) + 1 + below(dice, diskMs);
           return answer(diskAt - now, () => {
             return { kind: "disk_done", op: effect.op, result: disk.answer(effect.request) };
@@ -170,7 +175,7 @@ export function runSchedule(schedule: Schedule): Cluster {
         case "ready":
           return;
         default:
-          throw new Error(`a server of a schedule wants ${effect.kind}`);
+          throw new Error(`unsupported effect: ${effect.kind}`);
       }
     }
     peers[at] = { hear: feed };
@@ -181,7 +186,7 @@ export function runSchedule(schedule: Schedule): Cluster {
     return { node, disk };
   }
 
-  /** Uploads to each of its servers, stays, and serves its index. */
+  /** Adds a client that uploads to each of its target servers, then stays connected to serve its index. */
   function addClient(nth: number, upload: PlannedUpload): void {
     const at = count + nth;
     const image = imageOf(upload.image);
@@ -195,7 +200,7 @@ export function runSchedule(schedule: Schedule): Cluster {
         }
         if (event.kind !== "frame") return;
         const decoded = decodeFrame(event.bytes);
-        if (!decoded.ok) throw new Error(`a client does not understand: ${decoded.code}`);
+        if (!decoded.ok) throw new Error(`a client cannot decode a frame: ${decoded.code}`);
         const { message } = decoded;
         if (
           message.kind === "response" &&
@@ -249,7 +254,7 @@ function requestOf({ timestamp, key }: PlannedUpload, image: ImageId) {
   } as const;
 }
 
-/** The public half of a key is enough to sign with: no schedule forges. */
+/** Computes a fake signature from the public key alone. This is enough because no schedule attempts a forgery. */
 function sign(payload: Uint8Array, publicKey: Uint8Array): Uint8Array {
   return createHash("sha512").update(payload).update(publicKey).digest();
 }

@@ -1,4 +1,4 @@
-/** Schedules of `npm run conflicts`: some of them, and bugs that they have to find. */
+/** Runs a sample of the schedules of `npm run conflicts`, and checks that they detect mutants of the winner rule. */
 import { spawn, spawnSync } from "node:child_process";
 import { expect, test } from "vitest";
 import { judgeSchedule } from "./judge.ts";
@@ -8,27 +8,30 @@ import { mutantOf, parseOptions, search } from "./search.ts";
 const MAIN = ["--import", "tsx", "test/programs/conflicts/main.ts"];
 const asked = { seed: 1, jobs: 1, mutant: null };
 
-test("every schedule ends with the calculated winner on every server", async () => {
+test("every schedule converges on the expected winner on every server", async () => {
   const { found, ...tally } = await search({ ...asked, schedules: 60 });
   expect(found).toBe(null);
   expect(tally.schedules).toBe(60);
-  // They are about what they are for.
+  // The schedules must actually produce conflicts, ties and re-signed images.
   expect(tally.conflicts).toBeGreaterThan(20);
   expect(tally.equalTimes).toBeGreaterThan(15);
   expect(tally.resigned).toBeGreaterThan(40);
 });
 
-test.each(["winner_reversed", "tie_to_the_first", "older_accepted"])("the bug %s is found", async (name) => {
-  const mutant = mutantOf(name);
-  const { found } = await search({ ...asked, schedules: 150, mutant });
-  expect(found?.wrong).toMatch(/is the winner|shows image|has the signatures|still promises/);
-  // The same again, and only with the bug.
-  const seed = found?.seed ?? 0;
-  expect((await search({ ...asked, seed, schedules: 1, mutant })).found).toEqual(found);
-  expect(judgeSchedule(planSchedule(seed)).wrong).toBe(null);
-});
+test.each(["winner_reversed", "tie_to_the_first", "older_accepted"])(
+  "detects the mutant %s",
+  async (name) => {
+    const mutant = mutantOf(name);
+    const { found } = await search({ ...asked, schedules: 150, mutant });
+    expect(found?.wrong).toMatch(/is the winner|shows image|has the signatures|still promises/);
+    // The failing seed must fail again with the mutant, and pass without it.
+    const seed = found?.seed ?? 0;
+    expect((await search({ ...asked, seed, schedules: 1, mutant })).found).toEqual(found);
+    expect(judgeSchedule(planSchedule(seed)).wrong).toBe(null);
+  },
+);
 
-test("schedules that never end are found, and which they are is said", async () => {
+test("reports the range of seeds when a worker times out", async () => {
   const { found, ...tally } = await search({ ...asked, seed: 7, schedules: 60, answerMs: 1 });
   expect(found).toEqual({
     seed: 7,
@@ -39,11 +42,13 @@ test("schedules that never end are found, and which they are is said", async () 
   expect(tally.schedules).toBe(0);
 });
 
-/** Loaded before the program: its line comes after a second instead of ten. */
+/**
+ * A preloaded module that speeds up interval timers, so that the progress line appears after one second instead of ten.
+ */
 const HURRIED = `data:text/javascript,import timers from "node:timers"; import module from "node:module";
   const every = timers.setInterval; timers.setInterval = (act, ms) => every(act, ms / 10); module.syncBuiltinESMExports();`;
 
-test("a long search tells in a pipe how far it is", async () => {
+test("prints progress lines to a pipe during a long search", async () => {
   const words = ["--import", HURRIED, ...MAIN, "--schedules", "100000", "--jobs", "1"];
   const long = spawn(process.execPath, words, { stdio: ["ignore", "ignore", "pipe"] });
   const said = await new Promise((done) => long.stderr.once("data", (bytes: Buffer) => done(String(bytes))));
@@ -53,7 +58,7 @@ test("a long search tells in a pipe how far it is", async () => {
   expect(status).toBe(130);
 });
 
-test("a wrong command line is told, with status 64", () => {
+test("exits with status 64 and an explanation for invalid options", () => {
   expect(() => parseOptions(["--mutant", "none"])).toThrow(/^--mutant is one of .*winner_reversed/);
   expect(() => parseOptions(["--what"])).toThrow(/^Unknown option '--what'/);
   const { status, stderr } = spawnSync(process.execPath, [...MAIN, "--jobs", "0"], { encoding: "utf8" });

@@ -1,4 +1,7 @@
-/** Whether a schedule ends as it must: the winner is calculated from what was accepted, and is on every server. */
+/**
+ * Runs a schedule and checks its outcome: every server must converge on the winner, which is computed independently
+ * from the accepted uploads.
+ */
 import { toHex } from "../../../kernel/text.ts";
 import type { SignedState } from "../../../kernel/wire/signed-state.ts";
 import { imageOf } from "../../kernel/rig.ts";
@@ -7,18 +10,24 @@ import type { PlannedUpload, Schedule } from "./plan.ts";
 import { nameOf, timeOf } from "./toy-disk.ts";
 
 export type Verdict = {
-  /** What is wrong, in words; null when the winner is on every server. */
+  /** A description of the failure, or null if every server has the winner. */
   readonly wrong: string | null;
-  /** Several images were accepted; with one timestamp; one image with several signatures. */
+  /**
+   * Coverage flags: several images were accepted (`conflict`), two had the same timestamp (`equalTimes`), or one was
+   * signed more than once (`resigned`).
+   */
   readonly conflict: boolean;
   readonly equalTimes: boolean;
   readonly resigned: boolean;
 };
 
-/** After the last upload and the split: more rounds of gossip than any cluster of this size needs. */
+/**
+ * Time allowed for convergence after the last upload and the partition. It covers more gossip rounds than a cluster of
+ * this size needs.
+ */
 const SETTLE_MS_MAX = 60_000;
 const LOOK_MS = 250;
-/** What was reached has to stay. */
+/** The converged state must remain stable for this long. */
 const STAY_MS = 2_500;
 
 export function judgeSchedule(schedule: Schedule): Verdict {
@@ -29,7 +38,7 @@ export function judgeSchedule(schedule: Schedule): Verdict {
   while (lack !== null && ms < last + SETTLE_MS_MAX) {
     ms += LOOK_MS;
     cluster.runUntil(ms);
-    lack = cluster.isAtRest() ? lackOf(schedule, cluster) : "messages are on their way";
+    lack = cluster.isAtRest() ? lackOf(schedule, cluster) : "messages are in flight";
   }
   cluster.runUntil(ms + STAY_MS);
   const back = cluster.servers.flatMap(({ disk }, at) =>
@@ -38,7 +47,8 @@ export function judgeSchedule(schedule: Schedule): Verdict {
   const taken = schedule.uploads.filter((_, nth) => cluster.accepted.has(nth));
   const images = new Set(taken.map(({ image }) => image));
   return {
-    wrong: back[0] ?? lackOf(schedule, cluster) ?? (lack === null ? null : "it never comes to rest"),
+    wrong:
+      back[0] ?? lackOf(schedule, cluster) ?? (lack === null ? null : "the cluster never becomes quiescent"),
     conflict: images.size > 1,
     equalTimes: taken.some((a) => taken.some((b) => a.timestamp === b.timestamp && a.image !== b.image)),
     resigned: taken.length > images.size,
@@ -66,7 +76,10 @@ function lackOf(schedule: Schedule, { servers, accepted }: Cluster): string | nu
   return other < 0 ? null : `n0 has the signatures ${lists[0]}, and n${other} has ${lists[other]}`;
 }
 
-/** Greater timestamp, then greater id; said here once more, and not taken from the kernel. */
+/**
+ * Orders uploads by timestamp, then by image ID. This deliberately duplicates the kernel's rule instead of importing
+ * it.
+ */
 function isGreater(a: PlannedUpload, b: PlannedUpload): boolean {
   return a.timestamp > b.timestamp || (a.timestamp === b.timestamp && a.image > b.image);
 }

@@ -1,4 +1,7 @@
-/** `npm run conflicts`: see `--help`. */
+/**
+ * Entry point of `npm run conflicts`, which tests random schedules of conflicting uploads. See `--help` for the
+ * options.
+ */
 import { EXIT } from "../../../sim/cli/command.ts";
 import { startProgress } from "../../../sim/cli/progress.ts";
 import { EXIT_USAGE, optionsOf } from "../../usage.ts";
@@ -26,7 +29,7 @@ Status: 0 all well, ${EXIT_FOUND} a schedule went wrong and is printed, ${EXIT_U
 async function main(): Promise<number> {
   const { json, ...asked } = optionsOf("conflicts", HELP, parseOptions);
   const began = performance.now();
-  process.once("SIGINT", () => process.exit(EXIT.interrupted)); // what was packed goes with it
+  process.once("SIGINT", () => process.exit(EXIT.interrupted)); // A normal exit also deletes the bundled worker.
   const progress = startProgress(asked.schedules, process.stderr);
   const { found, ...tally } = await search({
     ...asked,

@@ -1,6 +1,8 @@
 /**
- * Schedules in which uploads of one path meet: a few images, signed again and again, by two keys, with timestamps of
- * which several are equal, at any moment and at any server, over lines of any length, with a split or without.
+ * Generates random schedules of conflicting uploads to one path.
+ *
+ * A schedule signs a few images repeatedly with two keys and with timestamps that often tie. It also varies the upload
+ * times, the target servers and the latencies, and may include a network partition.
  */
 import { below, chance, keyed, type Prng, sample } from "../../../kernel/prng.ts";
 
@@ -8,33 +10,33 @@ export type Schedule = {
   readonly seed: number;
   readonly nodes: number;
   readonly uploads: readonly PlannedUpload[];
-  /** Milliseconds that a message and a call of a disk take at most. */
+  /** Maximum latency of a message (`delayMs`) and of a disk request (`diskMs`). */
   readonly delayMs: number;
   readonly diskMs: number;
-  /** Between these and the others nothing is heard from the one moment to the other. */
+  /** A network partition that separates the servers in `some` from the others between the times `from` and `to`. */
   readonly split: { readonly some: readonly number[]; readonly from: number; readonly to: number } | null;
 };
 export type PlannedUpload = {
   readonly at: number;
   readonly timestamp: number;
-  /** Of a few; and of the two keys. */
+  /** The number of the image, and the index of the signing key (0 or 1). */
   readonly image: number;
   readonly key: number;
-  /** Servers from 0. */
+  /** Zero-based numbers of the servers that receive the upload. */
   readonly to: readonly number[];
 };
 
 const NODES = [3, 7] as const;
 const UPLOADS = [2, 6] as const;
-/** Few, so that what was there before comes back, with another signature. */
+/** Range of the number of images. It is small, so that an earlier image often returns with a new signature. */
 const IMAGES = [1, 3] as const;
-/** Different timestamps of one schedule, a millisecond apart. */
+/** Range of the number of distinct timestamps in a schedule. They are one millisecond apart. */
 const STAMPS = [1, 3] as const;
-/** All at once, while images are on their way, or one after the other. */
+/** Time spans for the uploads of a schedule: simultaneous, overlapping or sequential. */
 const WITHIN_MS = [0, 20, 200, 2_500] as const;
 const DELAYS_MS = [1, 5, 60] as const;
 const DISKS_MS = [1, 10, 60] as const;
-const BEGIN_MS = 100; // every server has started
+const BEGIN_MS = 100; // All servers have started by then.
 const SPLIT_MS_MAX = 2_000;
 export const WALL = 1_700_000_000_000;
 

@@ -1,4 +1,4 @@
-/** Schedules spread over processes, until one goes wrong. */
+/** Distributes schedules across worker processes until one fails or all have passed. */
 import { type ChildProcess, fork } from "node:child_process";
 import { availableParallelism } from "node:os";
 import { parseArgs } from "node:util";
@@ -12,20 +12,23 @@ import type { Task } from "./worker.ts";
 const WORKER = new URL("./worker.ts", import.meta.url);
 export const SCHEDULES = 1_000;
 const TOGETHER = 50;
-/** Of one task: a hundred times what it takes on a busy machine. A kernel that never ends is wrong, too. */
+/**
+ * Timeout for one task, about 100 times its duration on a busy machine. A kernel that never terminates counts as a
+ * failure.
+ */
 const ANSWER_MS_MAX = 300_000;
 
 export type Search = {
   readonly schedules: number;
   readonly seed: number;
   readonly jobs: number;
-  /** A bug of `test/mutants/` that is planted in a copy of the kernel. */
+  /** A mutant from `test/mutants/` to apply to a copy of the kernel. */
   readonly mutant: Mutant | null;
-  /** How long a process may be silent; what it was asked then went wrong. */
+  /** Timeout for a worker's response. If it expires, the worker's task counts as failed. */
   readonly answerMs?: number;
   readonly progress?: (done: number) => void;
 };
-/** The first schedule that went wrong, in words; or so many from this seed on, one of which never ended. */
+/** The first failing schedule. After a timeout, it describes the range of seeds that contains the hanging schedule. */
 type Wrong = {
   readonly seed: number;
   readonly schedules: number;
@@ -63,7 +66,7 @@ export async function search(asked: Search): Promise<Found> {
         progress?.(sum.schedules);
       }
     } finally {
-      child.kill("SIGKILL"); // one that never ends does not hear of anything else
+      child.kill("SIGKILL"); // A hung worker would not handle any other signal.
     }
   }
 
@@ -75,7 +78,7 @@ export async function search(asked: Search): Promise<Found> {
   return { ...sum, found };
 }
 
-/** Null when the process is silent. */
+/** Sends a task to a worker and returns its verdicts, or null after a timeout. */
 function answerOf(child: ChildProcess, task: Task, answerMs: number): Promise<readonly Verdict[] | null> {
   return new Promise((done, fail) => {
     const gone = (code: number | null): void => fail(new Error(`a worker ended with ${code}`));
@@ -95,7 +98,10 @@ function silence({ from, count }: Task, answerMs: number): Wrong {
   return { seed: from, schedules: count, schedule: "", wrong };
 }
 
-/** @throws RangeError for a bug that there is not */
+/**
+ * Loads a mutant by name.
+ * @throws RangeError if no mutant has this name
+ */
 export function mutantOf(name: string): Mutant {
   const names = mutantNames();
   if (!names.includes(name)) throw new RangeError(`--mutant is one of ${names.join(", ")}`);

@@ -1,4 +1,7 @@
-/** What a server asks of its disk, answered from maps: what matters here is what it promises and makes visible, and when. */
+/**
+ * An in-memory fake of a server's disk. It models only the state that matters for conflicts: the pending uploads and
+ * the current version of each path.
+ */
 import type { ImageId } from "../../../kernel/ids.ts";
 import { addDirectory, build, createBuilder } from "../../../kernel/index/builder.ts";
 import type { PackedIndex } from "../../../kernel/index/packed.ts";
@@ -12,9 +15,9 @@ const DONE: DiskResult = { ok: true, value: { kind: "done" } };
 
 export type ToyDisk = {
   answer(request: DiskRequest): DiskResult;
-  /** By path, what is visible and what its state says. */
+  /** The current version of each path. */
   readonly shown: ReadonlyMap<string, SignedState>;
-  /** Where something older was shown than before: nothing, when all is well. */
+  /** Descriptions of each time that a version was replaced by an older one. A correct server leaves this list empty. */
   readonly stepsBack: readonly string[];
   readonly promised: ReadonlyMap<string, { readonly state: SignedState; readonly stage: string }>;
 };
@@ -93,7 +96,9 @@ export function createToyDisk(): ToyDisk {
   return { answer, shown, promised, stepsBack };
 }
 
-/** By the newest signature, and then by the bytes of the image's id: hex orders as they do. */
+/**
+ * Orders versions by their newest signature, then by image ID. Hex strings sort in the same order as the IDs' bytes.
+ */
 export function isLess(a: SignedState, b: SignedState): boolean {
   const [first, second] = [timeOf(a), timeOf(b)];
   return first < second || (first === second && a.image < b.image);
@@ -111,7 +116,7 @@ export function textOf(image: ImageId): Uint8Array {
   return new TextEncoder().encode(image);
 }
 
-/** An empty directory: nothing has to be fetched but its index. */
+/** Returns the index of an empty directory, so that a download needs no blocks. */
 function emptyIndex(image: ImageId): PackedIndex {
   const builder = createBuilder("blake2b/256", 32_768);
   addDirectory(builder, "/" as ByteString);

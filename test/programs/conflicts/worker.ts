@@ -1,4 +1,4 @@
-/** A process that judges schedules, some seeds at a time, for the process that started it. */
+/** Worker process that checks batches of schedules for its parent. */
 import { judgeSchedule, type Verdict } from "./judge.ts";
 import { planSchedule } from "./plan.ts";
 
@@ -12,7 +12,7 @@ process.on("message", ({ from, count }: Task) => {
 });
 process.on("disconnect", () => process.exit());
 
-/** A kernel that fails an assertion is wrong too. */
+/** Checks the schedule of one seed. A failed assertion in the kernel counts as a failure of the schedule. */
 function verdictOf(seed: number): Verdict {
   try {
     return judgeSchedule(planSchedule(seed));

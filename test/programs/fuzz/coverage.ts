@@ -1,24 +1,30 @@
 /**
- * Which code has run, asked of V8 itself: block counts of the wanted files, folded into one mark for each character of
- * the compiled text. Asking takes about a millisecond and sets the counts back, so it is done once for a batch.
+ * Coverage feedback for the fuzzer, from V8's precise block coverage. It keeps one state per character of each selected
+ * file's compiled text.
+ *
+ * A query takes about a millisecond and resets V8's counters, so the fuzzer queries once per batch, not once per input.
  */
 import { type Profiler, Session } from "node:inspector";
 
 export type Coverage = {
-  /** Characters of the wanted files that have run since the last question, and never before. Remembers them. */
+  /** Returns the number of characters that ran for the first time since the last query, and records them as covered. */
   readonly news: () => number;
-  /** The same, without remembering: for finding out which input of a batch it was. */
+  /**
+   * Returns true if new code ran since the last query, without recording it. The fuzzer uses this to bisect a batch.
+   */
   readonly wouldBeNews: () => boolean;
   readonly summary: () => { readonly covered: number; readonly total: number; readonly files: number };
   readonly stop: () => void;
 };
 
-/** Of a character: in no function, in one and never run, run. */
+/** States of a character: outside any function, in a function but never executed, or executed. */
 const OUTSIDE = 0;
 const IDLE = 1;
 const RAN = 2;
 
-/** Starts counting: before the files are loaded, so that what runs at their loading counts too. */
+/**
+ * Starts collecting coverage. Call it before the target's files are loaded, so that code run at load time counts too.
+ */
 export function createCoverage(isWanted: (url: string) => boolean): Coverage {
   const session = new Session();
   session.connect();
@@ -36,7 +42,8 @@ export function createCoverage(isWanted: (url: string) => boolean): Coverage {
       if (!isWanted(script.url)) continue;
       for (const { ranges } of script.functions) {
         const [whole] = ranges;
-        if (whole === undefined || whole.startOffset === 0) continue; // the file itself, which ran when it was loaded
+        // Skip the module's top level, which ran at load time.
+        if (whole === undefined || whole.startOffset === 0) continue;
         const known = grown(marks.get(script.url), whole.endOffset);
         marks.set(script.url, known);
         fresh += freshOf(known, ranges, remember);
@@ -69,7 +76,10 @@ function grown(known: Uint8Array | undefined, length: number): Uint8Array {
   return longer;
 }
 
-/** Ranges are nested, outer ones first: the innermost says whether a character has run. */
+/**
+ * Counts the newly covered characters of one function. V8 lists nested ranges outermost first, so the innermost range
+ * decides.
+ */
 function freshOf(known: Uint8Array, ranges: readonly Profiler.CoverageRange[], remember: boolean): number {
   const [whole] = ranges;
   if (whole === undefined) return 0;
@@ -88,7 +98,10 @@ function freshOf(known: Uint8Array, ranges: readonly Profiler.CoverageRange[], r
   return fresh;
 }
 
-/** Answers come before `post` returns: the session is of this thread. */
+/**
+ * Calls the inspector synchronously. The callback runs before `post` returns because the session belongs to this
+ * thread.
+ */
 function post(session: Session, method: string, parameters: object = {}): unknown {
   let answer: unknown = null;
   session.post(method, parameters, (error, value) => {

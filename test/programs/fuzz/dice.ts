@@ -1,8 +1,13 @@
-/** Random numbers of a fuzzer: 32 bits from one seed (mulberry32), quick, and the same on every machine. */
+/** Seeded random numbers for the fuzzer, so that a run can be reproduced from its seed. */
+
+/**
+ * The fuzzer's random number generator (mulberry32). It is fast, has 32 bits of state, and gives the same sequence on
+ * every machine.
+ */
 export type Dice = {
-  /** A whole number from 0 up to before `below`, which is at least 1. */
+  /** Returns an integer in the range [0, `below`). `below` must be at least 1. */
   readonly roll: (below: number) => number;
-  /** True once in so many times. */
+  /** Returns true with a probability of 1 in `inSoMany`. */
   readonly once: (inSoMany: number) => boolean;
   readonly pick: <T>(list: readonly T[]) => T;
 };

@@ -1,8 +1,12 @@
 /**
- * The loop of a fuzzer: an input of the corpus is changed, the target reads it, and what reached new code or had a new
- * outcome joins the corpus. A throw is a crash: targets throw when an invariant does not hold. An input that takes longer
- * than its length allows is a hang; the best of several tries counts, in time of the processor. The floor is for the
- * targets: an array of 65,536 items, read by two decoders and written by ours, takes 200 ms where memory is slow.
+ * A coverage-guided fuzzing loop: mutate an input from the corpus, run the target on it, and add it to the corpus if it
+ * reaches new code or has a new outcome.
+ *
+ * An exception is a crash, because targets throw when an invariant is violated. An input that exceeds the time limit
+ * for its length is a hang, measured as the best CPU time of several tries.
+ *
+ * `FLOOR_MS` allows for the targets' own overhead: decoding an array of 65,536 items twice and encoding it again takes
+ * 200 ms on a machine with slow memory.
  */
 import type { Coverage } from "./coverage.ts";
 import { createDice, type Dice } from "./dice.ts";
@@ -10,18 +14,20 @@ import { inflate, type Mutate } from "./mutate-bytes.ts";
 
 export type Target = {
   readonly name: string;
-  /** What it reads, and what must hold of every input. */
+  /** Describes the parser under test and the invariants that must hold for every input. */
   readonly about: string;
-  /** Ends of the names of files, or parts of folders, whose code counts as covered. */
+  /** File name suffixes or directory paths that select the code whose coverage is measured. */
   readonly files: readonly string[];
-  /** Longest time for a mebibyte; what is shorter has its share, and never less than `FLOOR_MS`. */
+  /** Time limit per MiB of input. The limit scales with the input's length, but is never below `FLOOR_MS`. */
   readonly msPerMiB: number;
-  /** Inputs that real programs have written. */
+  /** Returns the seed inputs, which real programs produced. */
   readonly seeds: () => readonly Uint8Array[];
   readonly mutate: Mutate;
   /**
-   * Reads an input. The outcome is a short text with few values, `ok` at its beginning for what is a value: inputs with a new
-   * one are kept. Throws: a crash.
+   * Runs the parser on one input, and throws if an invariant is violated.
+   *
+   * Returns a short outcome label with few distinct values, which starts with `ok` for a valid input. An input with a
+   * new outcome joins the corpus.
    */
   readonly run: (input: Uint8Array) => string;
 };
@@ -33,25 +39,31 @@ export type Finding = {
 };
 
 export type Fuzzer = {
-  /** Reads so many inputs, and before the first of them the whole corpus; the first that is a finding ends it. */
+  /**
+   * Runs this many mutated inputs and stops at the first finding. The first call runs the whole initial corpus
+   * beforehand.
+   */
   readonly batch: (inputs: number) => Finding | null;
   readonly executions: () => number;
-  /** Inputs in memory: the given ones, and those that were kept. */
+  /** The in-memory corpus: the initial inputs and those added since. */
   readonly corpus: readonly Uint8Array[];
-  /** Kept because code ran that no input before had reached. */
+  /** The inputs that were added because they reached new code. */
   readonly reached: readonly Uint8Array[];
   readonly outcomes: ReadonlyMap<string, number>;
 };
 
 export const FLOOR_MS = 500;
 const TRIES = 3;
-const INPUT_BYTES_MAX = 1_024; // longer ones are cut, apart from inflated ones
+const INPUT_BYTES_MAX = 1_024; // Longer inputs are truncated, unless they were inflated on purpose.
 const INFLATED_BYTES = [16 * 1024, 64 * 1024, 256 * 1024];
 const INFLATE_ONCE_IN = 5_000;
 const CORPUS_MAX = 4_000;
 const KEPT_OUTCOMES_MAX = 500;
 
-/** @param announce  called with each input before it is read: who watches can tell what a target hangs on */
+/**
+ * Creates a fuzzer for one target.
+ * @param announce called before each input runs, so that a watchdog can identify the input that hangs
+ */
 export function createFuzzer(
   target: Target,
   corpus: readonly Uint8Array[],
@@ -61,7 +73,7 @@ export function createFuzzer(
 ): Fuzzer {
   const dice = createDice(seed);
   const pool = corpus.length > 0 ? corpus.map((input) => Uint8Array.from(input)) : [new Uint8Array()];
-  /** Of the pool, those that are values: half of the inputs are made of them, and so one change away from a value. */
+  /** The valid inputs of the pool. Half of all mutations start from these, and so stay close to a valid input. */
   const sound: Uint8Array[] = [];
   const reached: Uint8Array[] = [];
   const outcomes = new Map<string, number>();
@@ -101,7 +113,7 @@ export function createFuzzer(
     if (pool.length < CORPUS_MAX) pool.push(input.slice());
   }
 
-  /** Halves the batch until one input is left that runs code which was never run. */
+  /** Bisects a batch to find an input that reaches new code, and adds that input to the corpus. */
   function blame(inputs: readonly Uint8Array[]): void {
     let suspects = inputs;
     while (suspects.length > 1) {
@@ -137,7 +149,7 @@ export function createFuzzer(
         if (finding !== null) return finding;
       }
       while (coverage?.wouldBeNews()) {
-        // What ran is forgotten by the question, so the batch runs again, in halves, for as long as it has news.
+        // A query resets V8's counters, so rerun and bisect the batch until it yields no more new coverage.
         const before = coverage.summary().covered;
         blame(inputs);
         if (coverage.summary().covered === before) break;
@@ -156,7 +168,7 @@ function next(
 ): Uint8Array {
   const from = sound.length > 0 && dice.once(2) ? sound : pool;
   const [one, two, other] = [choose(dice, from), choose(dice, from), choose(dice, pool)];
-  // Short inputs are quick, and what they cannot show the long ones still get their turns for.
+  // Prefer short inputs, which run faster. Long ones are still chosen sometimes, for the bugs that only they can show.
   const input = one.length > two.length && !dice.once(4) ? two : one;
   if (dice.once(INFLATE_ONCE_IN)) {
     const large = inflate(dice, input, dice.pick(INFLATED_BYTES));
@@ -165,7 +177,7 @@ function next(
   return target.mutate(dice, input, other).subarray(0, INPUT_BYTES_MAX);
 }
 
-/** The newest have a better chance: they are where something is left to find. */
+/** Picks an input, favouring recent additions because they are closest to unexplored code. */
 function choose(dice: Dice, pool: readonly Uint8Array[]): Uint8Array {
   const recent = Math.min(pool.length, 32);
   return (
@@ -179,7 +191,7 @@ function allowedMs(target: Target, bytes: number): number {
   return Math.max(FLOOR_MS, (bytes / (1024 * 1024)) * target.msPerMiB);
 }
 
-/** Of the processor: what else the machine does is no hang. */
+/** Returns the lowest CPU time of several runs, so that other load on the machine is not mistaken for a hang. */
 function bestOf(target: Target, input: Uint8Array): number {
   const tries = Array.from({ length: TRIES }, () => {
     const start = process.cpuUsage().user;
@@ -193,11 +205,11 @@ function quietly(target: Target, input: Uint8Array): string {
   try {
     return target.run(input);
   } catch {
-    return ""; // it did not throw when it counted: the next round of the loop will tell
+    return ""; // This input passed when it first ran. The main loop will report the crash if it recurs.
   }
 }
 
-/** A smaller input with a finding of the same kind: parts are left out for as long as that finds any. */
+/** Minimises a finding by removing ever smaller chunks of its input, as long as the same kind of finding remains. */
 export function shrink(target: Target, finding: Finding, milliseconds: number): Finding {
   const until = performance.now() + milliseconds;
   let best = finding;
@@ -213,7 +225,7 @@ export function shrink(target: Target, finding: Finding, milliseconds: number): 
   return best;
 }
 
-/** What one input does, by itself. */
+/** Runs a single input, and returns its finding or null. */
 export function judge(target: Target, input: Uint8Array): Finding | null {
   return createFuzzer(target, [input], 0).batch(0);
 }

@@ -1,6 +1,6 @@
 /**
- * Every input that was kept, and a short turn of each target. The fuzzer itself is tried with decoders that are broken on
- * purpose: it finds them, says how to see them again, and its status is 1.
+ * Replays the stored corpus and briefly fuzzes each target. Also tests the fuzzer itself against deliberately broken
+ * decoders: it must find the bug, print a command that reproduces it, and exit with status 1.
  */
 import { execFileSync, spawnSync } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
@@ -22,8 +22,8 @@ afterAll(() => rmSync(folder, { recursive: true }));
 
 const said = (finding: Finding | null) => finding && `${finding.kind}: ${finding.detail}`;
 
-describe.each(TARGET_NAMES)("%s", (name) => {
-  test("has a corpus, each input of which is a value or a refusal, in time", async () => {
+describe.each(TARGET_NAMES)("fuzz target %s", (name) => {
+  test("accepts or rejects every input of its stored corpus without crashing or hanging", async () => {
     const target = await loadTarget(name);
     if (target === null) throw new Error("no such target");
     const corpus = corpusOf(name);
@@ -31,7 +31,7 @@ describe.each(TARGET_NAMES)("%s", (name) => {
     for (const { file, input } of corpus) expect([file, said(judge(target, input))]).toEqual([file, null]);
   });
 
-  test("a short turn finds nothing, and reaches more than one outcome", async () => {
+  test("survives a short fuzzing run that produces several distinct outcomes", async () => {
     const target = await loadTarget(name);
     if (target === null) throw new Error("no such target");
     const fuzzer = createFuzzer(target, target.seeds(), 1);
@@ -42,7 +42,7 @@ describe.each(TARGET_NAMES)("%s", (name) => {
   });
 });
 
-test("one seed is one course", () => {
+test("generates the same inputs for the same seed", () => {
   const course = () => {
     const inputs: string[] = [];
     const seen = (input: Uint8Array) => void inputs.push(Buffer.from(input).toString("hex"));
@@ -53,7 +53,7 @@ test("one seed is one course", () => {
   expect(new Set(course()).size).toBeGreaterThan(200);
 });
 
-test("a crash is found, and what is not needed for it is left out", () => {
+test("finds a crash and minimises its input", () => {
   const wanted = { ...plantedCrash, run: crashAt(0x9f) };
   const fuzzer = createFuzzer(wanted, wanted.seeds(), 1);
   let finding: Finding | null = null;
@@ -70,7 +70,7 @@ function crashAt(byte: number): (input: Uint8Array) => string {
   };
 }
 
-test("at the command line: a finding has status 1, a file, and a command that shows it again", () => {
+test("the command exits with status 1 on a finding, saves the input, and prints a working replay command", () => {
   const ended = spawnSync(
     process.execPath,
     [...FUZZ, "planted-crash", "--seed", "3", "--seconds", "40", "--out", folder],
@@ -89,7 +89,7 @@ test("at the command line: a finding has status 1, a file, and a command that sh
   ]);
 });
 
-test("help, list, and wrong usage", () => {
+test("lists all targets in --help, and exits with status 64 for invalid usage", () => {
   const help = execFileSync(process.execPath, [...FUZZ, "--help"], { encoding: "utf8" });
   for (const name of TARGET_NAMES) expect(help).toContain(name);
   for (const [args, text] of [

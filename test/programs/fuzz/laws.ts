@@ -1,11 +1,11 @@
-/** What the targets have in common: laws that throw, and inputs that the vectors have. */
+/** Helpers shared by the fuzz targets: invariant assertions, and seed inputs from the test vectors. */
 import { readFileSync } from "node:fs";
 
 export function hold(condition: boolean, law: string): asserts condition {
   if (!condition) throw new Error(`does not hold: ${law}`);
 }
 
-/** A refusal's code is one of the list: a caller may compare with it. */
+/** Asserts that an error code is one of the known codes, which callers may compare against, and returns it. */
 export function known(code: string, codes: ReadonlySet<string>): string {
   hold(codes.has(code), `${code} is a code of the list`);
   return code;
@@ -15,7 +15,7 @@ export function sameBytes(a: Uint8Array, b: Uint8Array): boolean {
   return Buffer.compare(a, b) === 0;
 }
 
-/** Few values for many numbers, so that an outcome tells sizes apart roughly. */
+/** Buckets a count by its power of two, so that outcome labels distinguish sizes only roughly. */
 export function roughly(count: number): string {
   return count === 0 ? "0" : `2^${Math.floor(Math.log2(count))}`;
 }

@@ -1,4 +1,7 @@
-/** `npm run fuzz -- TARGET`: reads changed inputs until the time is over or one of them crashes the target or hangs it. */
+/**
+ * Entry point of `npm run fuzz -- TARGET`. It feeds mutated inputs to a parser until the time is up or an input causes
+ * a crash or a hang.
+ */
 import { createHash, randomInt } from "node:crypto";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -12,7 +15,7 @@ import { type Progress, type Report, SHARED_HEAD_BYTES, type WorkerData } from "
 const EXIT_FOUND = 1;
 const SECONDS = 60;
 const SHARED_BYTES = 1024 * 1024;
-const STUCK_MS = 10_000; // in one input: no honest one takes a hundredth of it
+const STUCK_MS = 10_000; // Limit for one input. A legitimate input needs under 1% of this.
 const LOOK_MS = 500;
 
 const HELP = `Usage: npm run fuzz -- TARGET... [options]
@@ -35,7 +38,7 @@ ${PLANTED_NAMES.join(", ")} are broken on purpose.
 Status: 0 nothing was found, ${EXIT_FOUND} something was, ${EXIT_USAGE} wrong usage.
 `;
 
-/** Threads do not get the loader for TypeScript that this one has. */
+/** Bootstrap script for the worker thread, which does not inherit this thread's TypeScript loader. */
 const BOOT = `import("tsx/esm/api").then(({ register }) => {
   register();
   return import(require("node:worker_threads").workerData.entry);
@@ -142,7 +145,7 @@ async function fuzz(name: string, options: Options): Promise<number> {
   return finding === null ? 0 : tell(name, finding, options, performance.now() - start);
 }
 
-/** An input that is still the same after a while is one that the target does not come back from. */
+/** Reports a hang when the worker has been running the same input for longer than `STUCK_MS`. */
 function lookForStuck(shared: SharedArrayBuffer, stuck: (finding: Finding) => void): NodeJS.Timeout {
   const head = new Int32Array(shared, 0, 2);
   let begun = 0;

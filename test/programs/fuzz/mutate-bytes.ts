@@ -1,10 +1,13 @@
-/** Changes that know nothing of the format: bits, bytes, and runs of bytes moved, repeated, cut or taken elsewhere. */
+/**
+ * Format-agnostic mutations: flipping bits, replacing bytes, and inserting, deleting, duplicating or splicing byte
+ * ranges.
+ */
 import type { Dice } from "./dice.ts";
 
 export type Mutate = (dice: Dice, input: Uint8Array, other: Uint8Array) => Uint8Array;
 
 const EDGES = [0, 1, 0x7f, 0x80, 0xff, 0x20, 0x0a, 0x2f, 0x5c, 0x1f, 0x3f, 0x5f, 0x7b, 0x9f, 0xbf, 0xfb];
-const RUN_MAX = 32; // bytes that move at once, most of the time
+const RUN_MAX = 32; // Maximum length of an inserted or deleted range.
 
 export const mutateBytes: Mutate = (dice, input, other) => {
   let bytes = input;
@@ -45,7 +48,10 @@ function once(dice: Dice, input: Uint8Array, other: Uint8Array): Uint8Array {
   }
 }
 
-/** A run of the input so often that the whole has about so many bytes: what is slow with length shows itself. */
+/**
+ * Repeats a range of the input until the result has about `bytes` bytes, to expose parsers that are slow on long
+ * inputs.
+ */
 export function inflate(dice: Dice, input: Uint8Array, bytes: number): Uint8Array {
   const start = dice.roll(input.length + 1);
   const run = input.subarray(start, start + 1 + dice.roll(Math.min(64, input.length + 1)));

@@ -1,19 +1,27 @@
 /**
- * Changes to CBOR as a tree, so that what comes out is mostly well-formed and gets past the guard: items replaced,
- * doubled, moved, wrapped, heads written longer or open. What is no CBOR, and every fourth input, gets `mutateBytes`.
+ * Structure-aware CBOR mutations, whose results are mostly well-formed and so get past the decoder's initial
+ * validation.
+ *
+ * Items are replaced, duplicated, moved, wrapped, or re-encoded with a longer or indefinite length. Invalid CBOR, and
+ * every fourth input, goes to `mutateBytes` instead.
  */
 import type { Dice } from "./dice.ts";
 import { type Mutate, mutateBytes } from "./mutate-bytes.ts";
 
-/** `width` is that of the head's argument: 0, 1, 2, 4 or 8 bytes, or null for an open length. */
+/**
+ * A CBOR data item. `width` is the size of the head's argument (0, 1, 2, 4 or 8 bytes), or null for an indefinite
+ * length.
+ */
 type Item = {
   major: number;
   width: number | null;
-  /** Of a number, a tag or a simple value; above 2^53 roughly. */
+  /** The value of an integer, tag or simple value. It is approximate above 2^53. */
   value: number;
-  /** Of a string. */
+  /** The content of a byte string or text string. */
   bytes: Uint8Array;
-  /** Of a container: keys and values in turn, of a map. Of an open string: its chunks. */
+  /**
+   * The children of a container (alternating keys and values for a map), or the chunks of an indefinite-length string.
+   */
   items: Item[];
 };
 
@@ -41,7 +49,10 @@ const PATHS = [
   "/a/\n",
 ].concat(["/dir1/sub", `/a/${"x".repeat(256)}`, `/a${"/b".repeat(64)}`]);
 
-/** @param words  texts that mean something to the format: names of members and variants */
+/**
+ * Creates a CBOR mutator.
+ * @param words dictionary of strings that are meaningful in the format, such as field and variant names
+ */
 export function mutateCbor(words: readonly string[]): Mutate {
   const texts = [...words, ...PATHS, "__proto__", "constructor"].map((text) =>
     new TextEncoder().encode(text),
@@ -159,7 +170,9 @@ function resized(dice: Dice, bytes: Uint8Array): Uint8Array {
 
 type In = { readonly bytes: Uint8Array; at: number; items: number };
 
-/** Null for what is no single well-formed item of moderate size; this reader shares no code with the one under test. */
+/**
+ * Parses a single well-formed item of moderate size, or returns null. It shares no code with the decoder under test.
+ */
 function parse(bytes: Uint8Array): Item | null {
   const from: In = { bytes, at: 0, items: 0 };
   const item = readItem(from, DEPTH_MAX);

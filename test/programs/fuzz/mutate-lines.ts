@@ -1,14 +1,18 @@
-/** Changes to text: lines and words moved, doubled, dropped, replaced by words that mean something to the format. */
+/** Mutations for line-based text: lines and words are moved, duplicated, deleted or replaced from a dictionary. */
 import type { Dice } from "./dice.ts";
 import { type Mutate, mutateBytes } from "./mutate-bytes.ts";
 
-/** @param words  what stands between spaces and line ends of the format, and marks of its syntax */
+/**
+ * Creates a mutator for a text format.
+ * @param words dictionary of the format's tokens and punctuation
+ */
 export function mutateLines(words: readonly string[]): Mutate {
   return (dice, input, other) => {
     if (dice.once(5)) return mutateBytes(dice, input, other);
     const lines = split(input);
     for (let more = 1 + dice.roll(3); more > 0; more--) change(dice, lines, other, words);
-    return Uint8Array.from(Buffer.from(lines.join("\n"), "latin1")); // a Buffer's `slice` is a view
+    // Copy, because `slice` on a Buffer returns a view.
+    return Uint8Array.from(Buffer.from(lines.join("\n"), "latin1"));
   };
 }
 
@@ -44,7 +48,7 @@ function change(dice: Dice, lines: string[], other: Uint8Array, words: readonly 
       return;
     }
     default: {
-      // A word, with the space before it kept.
+      // Replace or delete one word. A replacement keeps the separating space.
       const parts = line.split(/(?<= )/);
       const word = dice.roll(parts.length);
       const space = (parts[word] ?? "").endsWith(" ") ? " " : "";

@@ -1,4 +1,4 @@
-/** What a fuzzing thread is told, and what it tells. */
+/** Messages between the fuzzer's main thread and its worker thread. */
 import type { Finding } from "./engine.ts";
 
 export type WorkerData = {
@@ -6,7 +6,7 @@ export type WorkerData = {
   readonly seed: number;
   readonly seconds: number;
   readonly executionsMax: number;
-  /** Two numbers (inputs begun, bytes of the present one) and the bytes themselves. */
+  /** Shared with the watchdog: the number of inputs started, the length of the current input, and then its bytes. */
   readonly shared: SharedArrayBuffer;
 };
 export type Progress = {
@@ -17,9 +17,9 @@ export type Progress = {
   readonly covered: number;
   readonly total: number;
   readonly files: number;
-  /** Of this thread, without what the machine did meanwhile. */
+  /** CPU time of this thread, which excludes other load on the machine. */
   readonly cpuSeconds: number;
-  /** What reached new code, at the end. */
+  /** The inputs that reached new code. Only the final message includes them. */
   readonly reached: readonly Uint8Array[];
 };
 export type Report = Progress | Finding;

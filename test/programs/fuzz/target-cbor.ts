@@ -1,4 +1,7 @@
-/** The guard and the codec behind it, compared with a decoder of somebody else's. */
+/**
+ * Fuzz target for the CBOR validator and codec. It checks round trips, and compares the results with an independent
+ * decoder (cborg).
+ */
 import { decode as strictDecode } from "cborg";
 import { type Cbor, decodeCbor, encodeCbor } from "../../../kernel/wire/cbor.ts";
 import type { Target } from "./engine.ts";
@@ -25,21 +28,21 @@ export const cbor: Target = {
     if (!decoded.ok) {
       hold(
         decoded.code === "cbor_trailing" || !lax.ok,
-        "bytes behind the item are all that the two differ in",
+        "the strict and lenient modes differ only on trailing bytes",
       );
       return known(decoded.code, CODES) + (lax.ok ? " lax" : "");
     }
-    hold(lax.ok, "what is read with nothing behind it is read anyway");
+    hold(lax.ok, "the lenient mode accepts every input that the strict mode accepts");
     const value = narrowed(decoded.value);
     if (value === undefined) return "read, and never written";
     const printed = encodeCbor(value);
     const again = decodeCbor(printed, "refuse");
-    hold(again.ok, "what is written is read");
-    hold(sameBytes(written(again.value), printed), "decode after encode is the same");
+    hold(again.ok, "an encoded value can be decoded");
+    hold(sameBytes(written(again.value), printed), "encoding and decoding round-trip");
     if (!input.includes(0x5f) && !input.includes(0x7f)) {
-      // The other decoder knows no open strings.
+      // The cborg decoder does not support indefinite-length strings.
       const strict: unknown = strictDecode(input, { useMaps: true, strict: false, allowBigInt: true });
-      hold(sameBytes(written(strict), printed), "another decoder reads the same");
+      hold(sameBytes(written(strict), printed), "cborg decodes the same value");
     }
     return `ok ${shapeOf(decoded.value)} ${roughly(input.length)}`;
   },
@@ -51,8 +54,8 @@ function written(value: unknown): Uint8Array {
 }
 
 /**
- * As the encoder takes it: eight-byte numbers come as bigint. Undefined for what it never writes: a number that is no safe
- * integer, or what is no text nor bytes as a key.
+ * Converts a decoded value to the encoder's input type, turning bigints into numbers. Returns undefined for values that
+ * the encoder never writes: unsafe integers, and map keys that are neither text nor bytes.
  */
 function narrowed(value: unknown): Cbor | undefined {
   if (typeof value === "bigint") return value <= Number.MAX_SAFE_INTEGER ? Number(value) : undefined;

@@ -1,6 +1,8 @@
 /**
- * Index texts. The digest is part of what the parser is given, so here it answers with the footer of the text: bodies
- * are reached that no changed text would have a right digest for.
+ * Fuzz targets for the index parser and for index deltas.
+ *
+ * The parser takes its digest function as an argument. Here that function returns the hash from the input's own footer,
+ * so that mutated inputs pass the hash check and reach the rest of the parser.
  */
 import { readdirSync, readFileSync } from "node:fs";
 import { isDeepStrictEqual } from "node:util";
@@ -70,7 +72,10 @@ const anywhere = mutateLines(
   ),
 );
 
-/** Mostly the body alone, every third time with its entries in order again: else few would get past the first lines. */
+/**
+ * Usually mutates only the body, and re-sorts its entries one time in three. Otherwise few inputs would get past the
+ * first lines.
+ */
 const mutate: Mutate = (dice, input, other) => {
   const start = input.indexOf(0x0a) + 1;
   const end = input.length - FOOTER_BYTES;
@@ -107,7 +112,10 @@ function digestIn(text: Uint8Array): Uint8Array {
 
 let older: readonly Verified[] | null = null;
 
-/** The three longest seeds that are indexes: inputs descend from them. */
+/**
+ * Returns the three largest valid seed indexes. Mutated inputs resemble them, so they are good bases for incremental
+ * parsing.
+ */
 function olderOnes(): readonly Verified[] {
   older ??= index
     .seeds()
@@ -141,21 +149,24 @@ export const index: Target = {
     for (const before of olderOnes()) {
       const alike = parseAlike(input, ANY, () => digest, before);
       if (alike === null) continue;
-      hold(parsed.ok && isDeepStrictEqual(alike.index, parsed.value), "both parsers find the same index");
+      hold(
+        parsed.ok && isDeepStrictEqual(alike.index, parsed.value),
+        "the full and incremental parsers return the same index",
+      );
       hold(
         isDeepStrictEqual(alike.runs, equalRuns(before.index, alike.index)),
-        "the runs are all equal entries",
+        "the reported ranges are exactly the unchanged entries",
       );
     }
     if (!parsed.ok) return known(parsed.code, CODES);
     const found = parsed.value;
     const printed = printIndex(found, () => digest).text;
-    // Further keys of the header are read and not written.
+    // Skip the header line, because extra header keys are parsed but not printed.
     const own = printHeader(found.hashName, found.blockBytes).length;
     const start = input.indexOf(0x0a) + 1;
     hold(
       Buffer.compare(printed.subarray(own), input.subarray(start)) === 0,
-      "what is printed is what was parsed",
+      "printing a parsed index reproduces the input",
     );
     for (let entry = 0; entry < Math.min(found.entryCount, 64); entry++) {
       const wanted = kindOf(found, entry) === 1 || kindOf(found, entry) === 2 ? entry : -1;
@@ -169,7 +180,10 @@ export const index: Target = {
 const BEFORE = Buffer.from(Array.from({ length: 40 }, (_, at) => `  f${at * 7919} f 1 ${HASH}\n`).join(""));
 const AFTER = joined(BEFORE.subarray(0, 1_000), Buffer.from("/new\n"), BEFORE.subarray(1_200));
 
-/** One input is tried as all three: a difference, sums, and a text. */
+/**
+ * Fuzz target for index deltas. Each input is used in three roles: as a delta, as section checksums and as an index
+ * text.
+ */
 export const difference: Target = {
   name: "difference",
   about:
@@ -180,12 +194,15 @@ export const difference: Target = {
   mutate: mutateBytes,
   run(input) {
     const made = applyDifference(BEFORE, input);
-    hold((made?.length ?? 0) <= BEFORE.length + input.length, "a text is no longer than its two parts");
+    hold(
+      (made?.length ?? 0) <= BEFORE.length + input.length,
+      "an applied delta is no longer than the base plus the delta",
+    );
     const answer = differenceOf(AFTER, input);
-    hold((answer?.length ?? 0) < AFTER.length, "a difference is shorter than its text");
+    hold((answer?.length ?? 0) < AFTER.length, "a delta is shorter than the full text");
     const sent = differenceOf(input, sumsOfSections(BEFORE));
     const arrived = sent === null ? input : applyDifference(BEFORE, sent);
-    hold(arrived !== null && Buffer.compare(arrived, input) === 0, "a text arrives as it is");
+    hold(arrived !== null && Buffer.compare(arrived, input) === 0, "applying a delta reproduces the text");
     return `ok ${[made, answer, sent].map((each) => (each === null ? "none" : roughly(each.length))).join(" ")}`;
   },
 };

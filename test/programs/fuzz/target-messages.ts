@@ -1,4 +1,4 @@
-/** Frames of the WebSocket and datagrams of gossip, as messages. */
+/** Fuzz targets for the decoders of WebSocket frames and gossip datagrams. */
 import { decodeFrame, encodeFrame } from "../../../kernel/wire/frame.ts";
 import { decodePacket, encodePacket } from "../../../kernel/wire/packet.ts";
 import type { Request } from "../../../kernel/wire/message.ts";
@@ -66,15 +66,15 @@ export const frames: Target = {
   run(input) {
     const decoded = decodeFrame(input);
     if (!decoded.ok) {
-      hold(decoded.detail.length <= 256, "a detail is short");
+      hold(decoded.detail.length <= 256, "an error detail has at most 256 characters");
       return `${known(decoded.code, FRAME_CODES)} ${decoded.about?.kind ?? ""}`;
     }
     const { message } = decoded;
     if (message.kind === "request") judgeRequest(message.request);
     const printed = encodeFrame(message);
     const again = decodeFrame(printed);
-    hold(again.ok, "what is written is read");
-    hold(sameBytes(encodeFrame(again.message), printed), "decode after encode is the same");
+    hold(again.ok, "an encoded message can be decoded");
+    hold(sameBytes(encodeFrame(again.message), printed), "encoding and decoding round-trip");
     const type =
       message.kind === "request"
         ? message.request.type
@@ -88,13 +88,16 @@ export const frames: Target = {
 const ID = /^[0-9a-f]{64}$/;
 const PATH = /^(\/[^/\0]+)+$/;
 
-/** The types of a request, looked at once more: the parser could be lax twice, and agree with itself. */
+/**
+ * Validates the fields of a request independently, because a round trip cannot detect a parser that is consistently too
+ * lenient.
+ */
 function judgeRequest(request: Request): void {
   if (request.type !== "AppendDir" && request.type !== "ReplaceDir") return;
-  hold(PATH.test(request.path), "a path has its normal form");
+  hold(PATH.test(request.path), "a path is normalised");
   hold(ID.test(request.image), "an image id is 32 bytes");
   hold(Number.isSafeInteger(request.timestamp) && request.timestamp >= 0, "a timestamp is a number");
-  hold(request.signatures.length <= 16, "signatures have their bound");
+  hold(request.signatures.length <= 16, "a request has at most 16 signatures");
   for (const signature of request.signatures) hold(signature.length === 64, "a signature is 64 bytes");
 }
 
@@ -128,8 +131,8 @@ export const gossip: Target = {
     if (!decoded.ok) return known(decoded.code, PACKET_CODES);
     const printed = encodePacket(decoded.value);
     const again = decodePacket(printed);
-    hold(again.ok, "what is written is read");
-    hold(sameBytes(encodePacket(again.value), printed), "decode after encode is the same");
+    hold(again.ok, "an encoded message can be decoded");
+    hold(sameBytes(encodePacket(again.value), printed), "encoding and decoding round-trip");
     return `ok ${decoded.value.message.type} ${roughly(printed.length)}`;
   },
 };

@@ -1,4 +1,4 @@
-/** Files that an operator writes: directory files in YAML, and keys. */
+/** Fuzz targets for the files that an operator writes: the YAML configuration of a base directory, and key files. */
 import { readFileSync } from "node:fs";
 import { parseDirectoryFile } from "../../../adapters/config/directory-file.ts";
 import { printProblem, type Problem } from "../../../adapters/config/problem.ts";
@@ -8,7 +8,7 @@ import type { Target } from "./engine.ts";
 import { hold, roughly } from "./laws.ts";
 import { mutateLines } from "./mutate-lines.ts";
 
-/** What differs between messages of one kind. */
+/** Matches the quoted strings and numbers that vary between error messages of the same kind. */
 const QUOTED = /"(?:\\.|[^"\\])*"(\.\.\.)?|\d+/g;
 const KIND_LENGTH = 20;
 const GOOD = "directory: /srv/a\nappend-only: true\nnum-levels: 1\n";
@@ -20,11 +20,14 @@ function kindsOf(problems: readonly Problem[]): string {
 
 function judgeProblems(problems: readonly Problem[]): void {
   for (const problem of problems) {
-    hold(problem.line >= 1 && problem.col >= 1, "a problem has a place");
+    hold(problem.line >= 1 && problem.col >= 1, "a problem has a line and a column");
     const printed = printProblem(problem);
-    hold(/^f:\d+:\d+: .+: .+$/s.test(printed), "a problem says what and how to mend it");
+    hold(/^f:\d+:\d+: .+: .+$/s.test(printed), "a problem states the error and its remedy");
     // oxlint-disable-next-line no-control-regex
-    hold(!/[\u0000-\u0009\u000b-\u001f\u007f-\u009f]/.test(printed), "a message does nothing to a terminal");
+    hold(
+      !/[\u0000-\u0009\u000b-\u001f\u007f-\u009f]/.test(printed),
+      "a message contains no control characters",
+    );
     hold(printed.length < 600, "a message is short");
   }
 }
@@ -33,7 +36,8 @@ export const yaml: Target = {
   name: "yaml",
   about: "parseDirectoryFile: a directory within its bounds, or problems with a place and advice",
   files: ["adapters/config/directory-file.ts", "adapters/config/duration.ts", "adapters/config/size.ts"],
-  msPerMiB: 16_000, // read at the start and on reload, from a file of at most 64 KiB
+  // A slow parser is acceptable here, because the file has at most 64 KiB and is read only at startup and on reload.
+  msPerMiB: 16_000,
   seeds: () =>
     [
       GOOD,
@@ -87,15 +91,27 @@ export const yaml: Target = {
   run(input) {
     const parsed = parseDirectoryFile("f", "a", input);
     if (!parsed.ok) {
-      hold(parsed.problems.length > 0 && parsed.problems.length <= 100, "a refusal says why, not too often");
+      hold(
+        parsed.problems.length > 0 && parsed.problems.length <= 100,
+        "a rejected file has between 1 and 100 problems",
+      );
       judgeProblems(parsed.problems);
       return kindsOf(parsed.problems);
     }
     const { directory } = parsed;
-    hold(directory.numLevels >= 1 && directory.numLevels <= 16, "levels have bounds");
-    hold(directory.keepMin >= 1 && directory.keepMin <= directory.keepMax, "what is kept has bounds");
-    hold(directory.root.startsWith("/") && !directory.root.includes("\0"), "a directory is a path");
-    hold(Number.isSafeInteger(directory.keepRecentMs) && directory.keepRecentMs >= 0, "a time is a number");
+    hold(directory.numLevels >= 1 && directory.numLevels <= 16, "num-levels is between 1 and 16");
+    hold(
+      directory.keepMin >= 1 && directory.keepMin <= directory.keepMax,
+      "the retention minimum is at least 1 and at most the maximum",
+    );
+    hold(
+      directory.root.startsWith("/") && !directory.root.includes("\0"),
+      "the directory is an absolute path without NUL bytes",
+    );
+    hold(
+      Number.isSafeInteger(directory.keepRecentMs) && directory.keepRecentMs >= 0,
+      "keep-recent is a non-negative integer",
+    );
     return `ok ${roughly(directory.uploadKeys.length)} ${directory.autoClean} ${directory.keepListFile !== null}`;
   },
 };
@@ -154,16 +170,16 @@ export const keys: Target = {
   run(input) {
     const found = parsePublicKeys("f", input);
     judgeProblems([...found.problems, ...found.warnings]);
-    hold(new Set(found.keys).size === found.keys.length, "each key counts once");
+    hold(new Set(found.keys).size === found.keys.length, "the parsed keys contain no duplicates");
     for (const key of found.keys) {
       const again = parsePublicKeys("f", Buffer.from(printPublicKey(key)));
-      hold(again.keys.length === 1 && again.keys[0] === key, "a key is read as it is printed");
+      hold(again.keys.length === 1 && again.keys[0] === key, "printing and parsing a key round-trip");
     }
     const own = parsePrivateKeys(Buffer.from(input).toString("utf8"), "f");
     const advice = typeof own === "string" ? own : "";
     hold(typeof own !== "string" || (own.length > 0 && own.length < 600), "advice is short");
     for (const key of typeof own === "string" ? [] : own)
-      hold(key.sign(new Uint8Array(1)).length === 64, "a key signs");
+      hold(key.sign(new Uint8Array(1)).length === 64, "a private key produces a 64-byte signature");
     const kind = advice.replace(QUOTED, "").slice(0, KIND_LENGTH);
     const ok = found.keys.length > 0 || typeof own !== "string" ? "ok" : "";
     return `${ok} ${roughly(found.keys.length)} ${kindsOf(found.problems)} ${kind}`;

@@ -1,4 +1,4 @@
-/** Broken decoders, for the fuzzer's own test: each of them must be found. */
+/** Deliberately broken decoders that test the fuzzer itself. It must find the bug in each one. */
 import type { Target } from "./engine.ts";
 import { hexBytes } from "./laws.ts";
 import { mutateCbor } from "./mutate-cbor.ts";

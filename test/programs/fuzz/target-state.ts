@@ -1,4 +1,4 @@
-/** State files: of what is committed, and of what was promised. */
+/** Fuzz target for the decoders of state files and upload records. */
 import type { VPath } from "../../../kernel/ids.ts";
 import { decodePromise, encodePromise } from "../../../kernel/storage/promise.ts";
 import { decodeState, encodeState } from "../../../kernel/wire/state-file.ts";
@@ -43,22 +43,22 @@ export const state: Target = {
   run(input) {
     const decoded = decodeState(input);
     const promised = decodePromise(input);
-    hold(decoded.ok === (promised !== null), "a promise is a state with more members");
+    hold(decoded.ok === (promised !== null), "the state and upload record decoders accept the same inputs");
     if (!decoded.ok || promised === null) return known(decoded.ok ? "" : decoded.detail, DETAILS);
     const printed = encodeState(PATH, decoded.value);
     const again = decodeState(printed);
-    hold(again.ok && sameBytes(encodeState(PATH, again.value), printed), "decode after encode is the same");
+    hold(again.ok && sameBytes(encodeState(PATH, again.value), printed), "encoding and decoding round-trip");
     const { stage, mode } = promised;
     if (stage !== null) {
       const promise = encodePromise(PATH, promised.state, stage, mode);
       const read = decodePromise(promise);
       hold(
         read !== null && read.stage === stage && read.mode === mode,
-        "a promise is read as it was written",
+        "an upload record keeps its stage and mode",
       );
       hold(
         sameBytes(encodePromise(PATH, read.state, stage, mode), promise),
-        "decode after encode is the same",
+        "encoding and decoding round-trip",
       );
     }
     return `ok ${roughly(decoded.value.signatures.length)} ${stage === null ? "" : mode}`;

@@ -1,11 +1,14 @@
-/** What can be fuzzed. Each target states its law: a value or a refusal of the list, and the same bytes back where that holds. */
+/**
+ * The registry of fuzz targets and their stored corpora. Each target checks that its parser returns a value or a known
+ * error code and, where applicable, that values round-trip.
+ */
 import { readdirSync, readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import type { Target } from "./engine.ts";
 
 export const FOLDER = fileURLToPath(new URL(".//", import.meta.url));
 
-/** Loaded only when asked for, so that coverage counts from the first line of the code under test. */
+/** Targets are loaded lazily, so that coverage collection starts before the code under test is loaded. */
 const TARGETS: Readonly<Record<string, () => Promise<Target>>> = {
   cbor: async () => (await import("./target-cbor.ts")).cbor,
   frames: async () => (await import("./target-messages.ts")).frames,
@@ -16,7 +19,7 @@ const TARGETS: Readonly<Record<string, () => Promise<Target>>> = {
   yaml: async () => (await import("./target-operator.ts")).yaml,
   keys: async () => (await import("./target-operator.ts")).keys,
 };
-/** Read like any other, and broken on purpose: they show that the fuzzer finds a crash, and a loop without an end. */
+/** Deliberately broken targets, which prove that the fuzzer finds crashes, slow inputs and infinite loops. */
 const PLANTED: typeof TARGETS = {
   "planted-crash": async () => (await import("./target-planted.ts")).plantedCrash,
   "planted-slow": async () => (await import("./target-planted.ts")).plantedSlow,
@@ -35,13 +38,13 @@ export function corpusFolder(name: string): string {
   return `${FOLDER}corpus/${name}`;
 }
 
-/** The committed inputs of a target, by name of the file. */
+/** Returns the stored corpus of a target, sorted by file name. */
 export function corpusOf(name: string): readonly { readonly file: string; readonly input: Uint8Array }[] {
   let files: readonly string[];
   try {
     files = readdirSync(corpusFolder(name)).toSorted((a, b) => (a < b ? -1 : 1));
   } catch {
-    return []; // a target without one
+    return []; // The target has no corpus directory.
   }
   return files.map((file) => ({
     file,

@@ -1,11 +1,13 @@
-/** One target in a thread of its own, so that one that never returns can be told and ended from outside. */
+/**
+ * Fuzzes one target in a worker thread, so that the main thread can detect and terminate an input that never returns.
+ */
 import { type MessagePort, parentPort, workerData } from "node:worker_threads";
 import { createCoverage } from "./coverage.ts";
 import { createFuzzer, type Finding, shrink } from "./engine.ts";
 import { type Progress, SHARED_HEAD_BYTES, type WorkerData } from "./report.ts";
 import { corpusOf, loadTarget } from "./targets.ts";
 
-const BATCH_MS = 100; // between two questions for coverage
+const BATCH_MS = 100; // Target interval between coverage queries.
 const SHRINK_MS = 3_000;
 
 async function main(data: WorkerData, port: MessagePort): Promise<void> {
@@ -16,7 +18,7 @@ async function main(data: WorkerData, port: MessagePort): Promise<void> {
   const target = await loadTarget(data.target);
   if (target === null) throw new Error(`no target ${data.target}`);
   ({ files } = target);
-  coverage.news(); // so that every function is known, also those that never run
+  coverage.news(); // Registers all functions, including those that never run.
   const corpus = [...target.seeds(), ...corpusOf(target.name).map(({ input }) => input)];
   const fuzzer = createFuzzer(target, corpus, data.seed, coverage, (input) => {
     const length = Math.min(input.length, bytes.length);

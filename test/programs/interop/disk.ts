@@ -1,4 +1,4 @@
-/** What a server keeps of an image in its database, read from the files that both kinds share. */
+/** Reads and writes a server's database files, whose format is common to 0.6.12 and this implementation. */
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname } from "node:path";
 import { asArray, asHex, asMap, decode, encode, map } from "../../rig/speaker/cbor.ts";
@@ -14,7 +14,7 @@ export const stateFile = (db: string, path: string): string => `${db}/signatures
 export const runningFile = (db: string, path: string): string => `${db}/signatures${path}.new.state`;
 export const indexFile = (db: string, id: string): string => `${db}/indexes/${id.slice(0, 2)}/${id}.ds1`;
 
-/** Null when there is none. Throws on what is no state. */
+/** Reads a state file. Returns null if the file does not exist, and throws if it is invalid. */
 export function readState(file: string): State | null {
   if (!existsSync(file)) return null;
   const fields = asMap(decode(readFileSync(file)));
@@ -29,7 +29,10 @@ export function readState(file: string): State | null {
   return { image: asHex(fields.get("image")), signatures };
 }
 
-/** Null when a server has the tree at the path, with all that belongs to it: files, index, state, signatures. */
+/**
+ * Checks that a server has a complete image at `path`: files, index, state and a valid signature. Returns the first
+ * mismatch, or null.
+ */
 export function lacks(
   db: string,
   folder: string,
@@ -54,7 +57,10 @@ export function lacks(
     : `the index of ${id} is not what the tree makes`;
 }
 
-/** Writes an image as it stands on a server's disk since it came there; the server must not run. */
+/**
+ * Writes an image and its database files directly to a server's disk, as if it had been uploaded. The server must be
+ * stopped.
+ */
 export function plantImage({
   db,
   folder,
@@ -83,7 +89,7 @@ export function plantImage({
   }
 }
 
-/** Names of the images in a folder: temporary ones begin with a dot. */
+/** Lists the images in a directory, skipping temporary entries, whose names start with a dot. */
 export function imagesIn(folder: string): readonly string[] {
   return existsSync(folder)
     ? readdirSync(folder)

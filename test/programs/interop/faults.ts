@@ -1,4 +1,4 @@
-/** Faults that several rows plant. */
+/** Faults that `--plant` injects into interop rows (test cases), to prove that each row can fail. */
 import {
   appendFileSync,
   chmodSync,
@@ -13,7 +13,7 @@ import type { Plant } from "./row.ts";
 import type { Scene } from "./scene.ts";
 import { wrong } from "./wrong.ts";
 
-/** A byte of a file is another one on a server's disk; nothing else of it changes. */
+/** Flips one bit of a file on a server's disk, and preserves the file's mode and times. */
 export function flipped(at: string, node: number, path: string, file: string): Plant {
   return {
     at,
@@ -23,7 +23,7 @@ export function flipped(at: string, node: number, path: string, file: string): P
       const { atimeMs, mtimeMs, mode } = statSync(full);
       const bytes = readFileSync(full);
       bytes[0] = (bytes[0] ?? 0) ^ 1;
-      rmSync(full); // its inode may be that of another version, which is right
+      rmSync(full); // Unlink first, because the inode may be shared with another version that must stay intact.
       writeFileSync(full, bytes);
       chmodSync(full, mode & 0o777);
       utimesSync(full, atimeMs / 1_000, mtimeMs / 1_000);
@@ -35,7 +35,7 @@ export function flipped(at: string, node: number, path: string, file: string): P
 export function modeLost(at: string, node: number, path: string, file: string): Plant {
   return {
     at,
-    what: `${path}${file} is no program any more on server ${node}`,
+    what: `${path}${file} loses its executable bit on server ${node}`,
     act: (scene) => chmodSync(`${scene.folderOf(node, path)}${file}`, 0o644),
     says: /has mode 644/,
   };
@@ -44,9 +44,10 @@ export function modeLost(at: string, node: number, path: string, file: string): 
 export function touched(at: string, node: number, path: string, file: string): Plant {
   return {
     at,
-    what: `${path}${file} gets the time of today on server ${node}`,
+    what: `${path}${file} gets the current time on server ${node}`,
     act(scene) {
-      const now = Date.now() / 1_000 + 0.000_5; // as a write leaves it, which knows parts of a millisecond
+      // Add a fraction of a millisecond, as the timestamp of a real write would have.
+      const now = Date.now() / 1_000 + 0.000_5;
       utimesSync(`${scene.folderOf(node, path)}${file}`, now, now);
     },
     says: /has the time/,
@@ -56,7 +57,7 @@ export function touched(at: string, node: number, path: string, file: string): P
 export function added(at: string, node: number, path: string): Plant {
   return {
     at,
-    what: `a file that nobody uploaded appears in ${path} on server ${node}`,
+    what: `a stray file appears in ${path} on server ${node}`,
     act: (scene) => writeFileSync(`${scene.folderOf(node, path)}/stray`, "stray"),
     says: /is not in the tree/,
   };
@@ -65,17 +66,17 @@ export function added(at: string, node: number, path: string): Plant {
 export function removed(at: string, node: number, path: string, file: string): Plant {
   return {
     at,
-    what: `${path}${file} goes on server ${node}`,
+    what: `${path}${file} is deleted on server ${node}`,
     act: (scene) => rmSync(`${scene.folderOf(node, path)}${file}`, { recursive: true }),
     says: /is missing/,
   };
 }
 
-/** The files are right, and the database says another thing. */
+/** Appends a line to an image's stored index, and leaves the image's files intact. */
 export function indexCut(at: string, node: number, path: string): Plant {
   return {
     at,
-    what: `the index of ${path} gets a line more on server ${node}`,
+    what: `the index of ${path} gets an extra line on server ${node}`,
     act(scene) {
       const state = readState(stateFile(scene.dbOf(node), path)) ?? wrong(`there is no state of ${path}`);
       appendFileSync(indexFile(scene.dbOf(node), state.image), "x\n");
@@ -87,7 +88,7 @@ export function indexCut(at: string, node: number, path: string): Plant {
 export function stateGone(at: string, node: number, path: string): Plant {
   return {
     at,
-    what: `the state of ${path} goes on server ${node}`,
+    what: `the state of ${path} is deleted on server ${node}`,
     act: (scene) => rmSync(stateFile(scene.dbOf(node), path)),
     says: /there is no state/,
   };
@@ -118,12 +119,12 @@ export function killed(at: string, node: number): Plant {
   };
 }
 
-/** Before anything runs: a server is configured in another way. */
+/** Returns a fault that changes a server's configuration before any server starts. */
 export function configured(what: string, act: (scene: Scene) => void, says: RegExp): Plant {
   return { at: "configured", what, act, says };
 }
 
-/** The row does something else itself, where it sees `scene.planted`. */
+/** Returns a fault without an action. The row itself behaves differently once `scene.planted` is set. */
 export function otherwise(at: string, what: string, says: RegExp): Plant {
   return { at, what, act: () => undefined, says };
 }

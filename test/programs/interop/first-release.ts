@@ -1,6 +1,7 @@
 /**
- * Programs of the first release, built from the repository's history: they stand for every older server and client. The
- * build is kept outside the checkout, for all that come later.
+ * Builds an earlier release from the repository's history. The first release represents all older servers and clients.
+ *
+ * Builds are cached outside the checkout, so that later runs reuse them.
  */
 import { execFile } from "node:child_process";
 import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync } from "node:fs";
@@ -13,25 +14,28 @@ const COMMIT = "635d971e40bca6bb590c5f83e07fe732714106cd";
 const CHECKOUT = fileURLToPath(new URL("../../../", import.meta.url));
 const run = promisify(execFile);
 
-/** `programs` is their folder; `why` they are missing is a sentence. */
+/** The result of a build: the directory that contains the executables, or the reason why it is unavailable. */
 export type FirstRelease =
   | { readonly ok: true; readonly programs: string }
   | { readonly ok: false; readonly why: string };
 
 let made: Promise<FirstRelease> | undefined;
 
-/** Built once, however many rows ask. */
+/** Builds the first release once, however many rows need it. */
 export function firstRelease(): Promise<FirstRelease> {
   made ??= release(COMMIT);
   return made;
 }
 
-/** The programs of any release. */
+/** Builds the release at any commit, or returns its cached build. */
 export function release(commit: string): Promise<FirstRelease> {
   return make(commit, CHECKOUT, shelf());
 }
 
-/** @param shelf  folder that keeps builds, each by its commit */
+/**
+ * Builds a commit of `checkout` unless it is already cached.
+ * @param shelf cache directory, with one subdirectory per commit
+ */
 export async function make(commit: string, checkout: string, shelf: string): Promise<FirstRelease> {
   const kept = join(shelf, commit);
   const programs = join(kept, "dist/adapters");

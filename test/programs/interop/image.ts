@@ -1,4 +1,7 @@
-/** Indexes and signatures made without code of the product, so that nothing is judged by the code that made it. */
+/**
+ * An independent implementation of indexes and signatures, so that the product's output is never verified by the code
+ * that produced it.
+ */
 import * as ed25519 from "@noble/ed25519";
 import { blake2b } from "@noble/hashes/blake2.js";
 import { sha512 } from "@noble/hashes/sha2.js";
@@ -10,10 +13,10 @@ const BLOCK = 32_768;
 ed25519.hashes.sha512 = sha512;
 
 export type Image = {
-  /** 64 hex digits. */
+  /** The image ID, as 64 hex digits. */
   readonly id: string;
   readonly index: Buffer;
-  /** By hash; and where each stands first. */
+  /** The image's blocks by hash, each with the file and offset of its first occurrence. */
   readonly blocks: ReadonlyMap<
     string,
     { readonly bytes: Buffer; readonly file: string; readonly offset: number }
@@ -26,7 +29,7 @@ export function hash(bytes: Uint8Array): string {
 
 const known = new WeakMap<Tree, Image>();
 
-/** The index of a tree, as `DIRSIGNATURE.v1`. */
+/** Computes the `DIRSIGNATURE.v1` index of a tree. */
 export function imageOf(content: Tree): Image {
   const before = known.get(content);
   if (before !== undefined) return before;
@@ -71,14 +74,15 @@ function escaped(text: string): string {
 
 export type { Key };
 
-/** The signed bytes of an upload. */
+/** Returns the bytes that the signature of an upload covers. */
 export function payload(path: string, id: string, timestamp: number): Buffer {
   return encode([path, Buffer.from(id, "hex"), BigInt(timestamp)]);
 }
 
 export function sign(key: Key, bytes: Buffer): Buffer {
   const body = Buffer.from(key.privateText.replace(/-----[^\n]*-----/g, ""), "base64");
-  // The private half is the seed with the public half behind it, which stands in the file twice before.
+  // The private key is the 32-byte seed followed by the public key. Search from the end, because the public key also
+  // occurs twice earlier in the file.
   const seedEnd = body.lastIndexOf(publicHalf(key));
   return Buffer.from(ed25519.sign(bytes, body.subarray(seedEnd - 32, seedEnd)));
 }
@@ -87,7 +91,7 @@ export function isSignedBy(key: Key, bytes: Buffer, signature: Buffer): boolean 
   return signature.length === 64 && ed25519.verify(signature, bytes, publicHalf(key));
 }
 
-/** The last 32 bytes of the blob in a line of `authorized_keys`. */
+/** Returns the raw public key: the last 32 bytes of the blob in an `authorized_keys` line. */
 function publicHalf({ publicLine }: Key): Buffer {
   return Buffer.from(publicLine.split(" ")[1] ?? "", "base64").subarray(-32);
 }

@@ -1,4 +1,7 @@
-/** The suite itself: rows run, a planted fault is found, and what is wrong with a command is said before anything runs. */
+/**
+ * Tests the interop runner: a sample of its rows (test cases) passes, injected faults are detected, and invalid options
+ * are rejected before anything runs.
+ */
 import { beforeAll, expect, test } from "vitest";
 import { build } from "../../adapters/built.ts";
 import { make } from "./first-release.ts";
@@ -17,13 +20,13 @@ function rowOf(id: string): Row {
   return ROWS.find((row) => row.id === id) ?? wrong(`there is no row ${id}`);
 }
 
-test("every row has a name of its own, which scripts can write", () => {
+test("gives every row a unique ID that is safe to use in scripts", () => {
   expect(ROWS.length).toBeGreaterThanOrEqual(100);
   expect(new Set(ROWS.map(({ id }) => id)).size).toBe(ROWS.length);
   for (const { id } of ROWS) expect(id).toMatch(/^[a-z0-9-]{4,36}$/);
 });
 
-/** Both kinds are ours here: a row that asks each server alone needs only one. */
+/** Rows that query each server in isolation. Both server roles run our build here, so one server is enough. */
 const ALONE = /^(reject-|destination-wrong)/;
 const IN_SUITE = [
   "append-odd-names",
@@ -48,12 +51,12 @@ async function isGreen(id: string): Promise<void> {
   expect(result?.outcome).toEqual({ kind: "green" });
 }
 
-test.each(IN_SUITE)("%s is green with ours in every role", isGreen, 180_000);
+test.each(IN_SUITE)("interop row %s passes with our build in every role", isGreen, 180_000);
 
-test("a server that is killed in the middle of a download goes on with what it has", () =>
+test("a server that is killed during a download resumes from the blocks it already has", () =>
   isGreen("killed-in-download-other"));
 
-test("a planted fault is found, and one that the row cannot see is not", async () => {
+test("--plant passes a row that detects its injected fault, and fails a row that does not", async () => {
   const options = optionsOf("--plant");
   const row = rowOf("append-to-server");
   const [found] = await runRows([row], options, () => undefined);
@@ -64,7 +67,7 @@ test("a planted fault is found, and one that the row cannot see is not", async (
   expect(summaryOf(results, 1, true)).toMatchObject({ green: 0, red: 1, skipped: 0 });
 });
 
-test("a server that is no server makes the row red, with what it said", async () => {
+test("fails a row and includes the server's output when the server exits at startup", async () => {
   const places = "{config} {db} {ip} {port} {machine_id}";
   const options = optionsOf("--server", `sh -c 'echo no >&2; exit 7' ${places}`);
   const [result] = await runRows([rowOf("append-to-server")], options, () => undefined);
@@ -75,7 +78,7 @@ test("a server that is no server makes the row red, with what it said", async ()
   });
 });
 
-test("a row that needs one of our features is skipped for a foreign command, counted, and named", () => {
+test("skips and reports a row when an external command does not support a required feature", () => {
   const row = {
     ...ROWS[0],
     id: "needy",
@@ -93,14 +96,14 @@ test("a row that needs one of our features is skipped for a foreign command, cou
   expect(summaryOf([result], 1, false)).toMatchObject({ rows: 1, green: 0, red: 0, skipped: 1 });
 });
 
-test("a checkout without the commit of the first release says what it needs", async () => {
+test("explains the missing commit when the checkout does not contain the first release", async () => {
   expect(await make("0".repeat(40), process.cwd(), "/proc/none")).toEqual({
     ok: false,
     why: expect.stringMatching(/is built from commit 0{40}, which this checkout does not have/),
   });
 });
 
-test("commands are split and filled as their users mean it", () => {
+test("splits a command template with shell quoting rules and preserves its placeholders", () => {
   const { commands } = optionsOf("--client", `env "A=b c" 'd e'f ci\\ ruela --port {port} {args} -- {hosts}`);
   expect(commands.client.words).toEqual([
     "env",
@@ -123,6 +126,6 @@ test.each([
   [["--client", " "], /empty/],
   [["--client", "ciruela {wings}"], /\{wings\} means nothing/],
   [["--server", "x {config} {db} {ip} {port}"], /\{machine_id\} is missing/],
-])("%j is refused", (args, says) => {
+])("rejects the options %j", (args, says) => {
   expect(() => parseOptions(args)).toThrow(says);
 });

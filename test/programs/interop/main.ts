@@ -1,4 +1,7 @@
-/** `npm run interop`: see `--help`, and docs/compatibility.md for what it is for. */
+/**
+ * Entry point of `npm run interop`, which tests interoperability with other implementations. See `--help` for the
+ * options and docs/compatibility.md for the purpose.
+ */
 import { EXIT_OF, isInHub, runInHub } from "../../rig/place.ts";
 import { HELP, type Options, parseOptions } from "./options.ts";
 import { killAll } from "../../rig/process.ts";

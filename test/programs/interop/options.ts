@@ -1,4 +1,4 @@
-/** The command line of `npm run interop`. */
+/** Parses the command line of `npm run interop`. */
 import { parseArgs } from "node:util";
 import { PROGRAMS } from "../../adapters/built.ts";
 import { ROLES, type Role } from "./role.ts";
@@ -7,7 +7,7 @@ import { refuse, wholeNumber } from "../../usage.ts";
 
 export type Options = {
   readonly commands: Commands;
-  /** Names of rows, or beginnings of names with `*`; empty: all. */
+  /** Row IDs to run; a trailing `*` matches a prefix. An empty list selects all rows. */
   readonly only: readonly string[];
   readonly list: boolean;
   readonly plant: boolean;
@@ -59,7 +59,10 @@ Exit status: 0 no row failed (skipped rows are counted, not judged); 1 a row fai
 wrong option.
 `;
 
-/** The same with the programs of the first release, which are in a folder; its servers also log what they drop. */
+/**
+ * Adds commands for the first release, whose executables are in the directory `programs`. Its servers log at debug
+ * level, which includes dropped packets.
+ */
 export function withFirst(commands: Commands, programs: string): Commands {
   const templateOf = (role: Role, text: string): Template => {
     const parsed = parseTemplate(role, text, false);

@@ -1,4 +1,7 @@
-/** A client made by hand: it signs uploads, and gives their indexes and blocks. */
+/**
+ * A minimal client that speaks the wire protocol directly: it signs uploads and serves their indexes and blocks. Rows
+ * use it to control timing and to send invalid data.
+ */
 import { asHex, type Fields, type Members } from "../../rig/speaker/cbor.ts";
 import {
   type Answer,
@@ -14,40 +17,41 @@ import type { Tree } from "./tree.ts";
 import { same, wrong } from "./wrong.ts";
 
 const ANSWER_MS = 30_000;
-const PING_MS = 1_000; // a daemon of 0.6.12 ends a connection that is silent for five seconds
+const PING_MS = 1_000; // A 0.6.12 server closes a connection after five seconds of silence.
 
 export type Offer = {
   readonly path: string;
   readonly content: Tree;
-  /** Instead of the key of the scene. */
+  /** The signing key, if it is not the harness's default key. */
   readonly key?: Key;
   readonly timestamp?: number;
-  /** The path that is signed, if that is another one. */
+  /** The path to sign, if it should differ from `path`. */
   readonly signedPath?: string;
   readonly old?: string;
 };
 
 export class RawClient extends Link {
-  /** The features in the answer to its handshake. */
+  /** The features that the server listed in its handshake response. */
   offered: unknown;
-  /** Bytes of the pongs that came. */
+  /** Payloads of the pongs received so far. */
   readonly pongs: string[] = [];
-  /** Is sent instead of every index. */
+  /** If set, these bytes are served instead of any requested index. */
   falseIndex: Buffer | null = null;
-  /** Is sent instead of a block; null for the block. */
+  /** Returns corrupt bytes to serve instead of a block, or null to serve the real block. */
   spoil: () => Buffer | null = () => null;
-  readonly #scene: Scene;
+  readonly #harness: Scene;
   readonly #images = new Map<string, Image>();
   #isHeld: (file: string) => boolean = () => false;
   readonly #held: (() => void)[] = [];
 
   private constructor(scene: Scene, node: number, headers: Readonly<Record<string, string>>) {
     super(socketTo(scene.addressOf(node), scene.port, { origin: "http://ciruela/", ...headers }));
-    this.#scene = scene;
+    this.#harness = scene;
     this.reply = (type, fields) => this.#reply(type, fields);
     const { socket } = this;
     const timer = setInterval(() => {
-      if (socket.readyState === socket.OPEN) socket.ping("tk-http-ping"); // on a busy machine it may still connect
+      // On a busy machine it may still be connecting.
+      if (socket.readyState === socket.OPEN) socket.ping("tk-http-ping");
     }, PING_MS);
     socket.on("close", () => clearInterval(timer));
     socket.on("pong", (bytes: Buffer) => this.pongs.push(bytes.toString()));
@@ -63,7 +67,7 @@ export class RawClient extends Link {
     return new RawClient(scene, node, headers).opened();
   }
 
-  /** An append for whose blocks the server waits until `open`. */
+  /** Starts an append and withholds its blocks until `open` is called. */
   static async holding(scene: Scene, node: number, offer: Offer): Promise<RawClient> {
     const client = await RawClient.connect(scene, node);
     client.shut();
@@ -74,12 +78,12 @@ export class RawClient extends Link {
     return client;
   }
 
-  /** How many requests of a type have come. */
+  /** Returns the number of received requests of this type. */
   count(type: string): number {
     return this.asked.filter((each) => each.type === type).length;
   }
 
-  /** From here on requests for blocks wait: all, or those of some files. */
+  /** Starts withholding block responses, for all files or for those that match `isHeld`. */
   shut(isHeld: (file: string) => boolean = () => true): void {
     this.#isHeld = isHeld;
   }
@@ -92,7 +96,7 @@ export class RawClient extends Link {
     return (await super.ask(type, members, ANSWER_MS)) ?? wrong(`no answer to ${type}`);
   }
 
-  /** The fields of a response; an error is wrong. */
+  /** Sends a request and returns the fields of its response. An error response fails the row. */
   async get(type: string, members: Members): Promise<Fields> {
     const answer = await this.ask(type, members);
     return answer.kind === "response"
@@ -100,9 +104,9 @@ export class RawClient extends Link {
       : wrong(`${type} was answered with an error: ${answer.text}`);
   }
 
-  /** Announces a tree and uploads it; null when it is accepted, else the reason. */
+  /** Announces and uploads a tree. Returns null if the server accepts it, and otherwise the rejection reason. */
   async upload(type: UploadType, offer: Offer): Promise<string | null> {
-    const { path, signedPath = path, key = this.#scene.key, timestamp = Date.now() } = offer;
+    const { path, signedPath = path, key = this.#harness.key, timestamp = Date.now() } = offer;
     const image = imageOf(offer.content);
     this.#images.set(image.id, image);
     this.announce(image.id);
@@ -113,7 +117,7 @@ export class RawClient extends Link {
     return typeof reason === "string" ? reason : wrong(`${type} was refused without a reason`);
   }
 
-  /** An append that has to be accepted. */
+  /** Uploads an append, and fails the row unless the server accepts it. */
   async append(offer: Offer): Promise<void> {
     same("upload", await this.upload("AppendDir", offer), null);
   }

@@ -1,4 +1,4 @@
-/** A server made by hand, at an address that the others list: it gossips, and answers their requests. */
+/** A scripted peer at an address that the servers list. It sends gossip and responds to their requests. */
 import { once } from "node:events";
 import { WebSocketServer } from "ws";
 import { asArray, asHex, asMap, decode, encode, type Fields, type Members } from "../../rig/speaker/cbor.ts";
@@ -7,18 +7,18 @@ import { Link, type Replier } from "../../rig/speaker/link.ts";
 import { hash } from "./image.ts";
 import type { Scene } from "./scene.ts";
 
-/** The hash of a list of base directories. */
+/** Computes the configuration hash that gossip uses for a list of base directories. */
 export function configHash(paths: readonly string[]): string {
   return hash(encode(paths));
 }
 
 export class RawPeer {
   readonly machine = "ab".repeat(16);
-  readonly #scene: Scene;
+  readonly #harness: Scene;
   readonly #datagrams: Datagrams;
 
   private constructor(scene: Scene, datagrams: Datagrams) {
-    this.#scene = scene;
+    this.#harness = scene;
     this.#datagrams = datagrams;
     scene.onClose(() => datagrams.close());
   }
@@ -28,7 +28,7 @@ export class RawPeer {
   }
 
   say(node: number, yourConfig: string | null, gossip: Gossip): void {
-    void this.#datagrams.send(this.#scene.addressOf(node), packetOf(this.machine, gossip, yourConfig));
+    void this.#datagrams.send(this.#harness.addressOf(node), packetOf(this.machine, gossip, yourConfig));
   }
 
   beat(node: number, yourConfig: string | null, more: Members = {}): void {
@@ -39,13 +39,13 @@ export class RawPeer {
     return this.#datagrams.heard.flatMap(({ from, bytes }) => {
       const packet = asMap(decode(bytes));
       const [found, body] = asArray(packet.get("message"));
-      if (from !== this.#scene.addressOf(node) || found !== variant) return [];
+      if (from !== this.#harness.addressOf(node) || found !== variant) return [];
       return [{ machine: asHex(packet.get("machine_id")), body: asMap(body) }];
     });
   }
 
   async serve(reply: Replier): Promise<void> {
-    const scene = this.#scene;
+    const scene = this.#harness;
     const server = new WebSocketServer({ host: scene.addressOf(scene.hand()), port: scene.port });
     server.on("connection", (socket) => new Link(socket, reply));
     scene.onClose(() => {

@@ -1,4 +1,4 @@
-/** What people and pipelines read of a run. */
+/** Formats the results of an interop run as text or JSON. */
 import type { Row } from "./row.ts";
 import type { Result } from "./run.ts";
 
@@ -9,7 +9,7 @@ export type Summary = {
   readonly red: number;
   readonly skipped: number;
   readonly seconds: number;
-  /** The outcomes are those of planted faults: green means found. */
+  /** True for a `--plant` run, in which a green row is one that detected its injected fault. */
   readonly planted: boolean;
 };
 
@@ -34,7 +34,7 @@ function firstTry(why: string): string {
   return ` (at the second try; the first: ${why.split("\n")[0]?.slice(0, 100)})`;
 }
 
-/** Below the table: what failed, what was expected, and the ends of the logs. */
+/** Formats the details of a failed row: its title, the failure and the tails of the logs. */
 export function troubleOf({ row, outcome }: Result): string {
   if (outcome.kind !== "red") return "";
   return `\n${row.id}: ${row.title}\n  ${outcome.why}\n${outcome.logs.replace(/^/gm, "  | ")}\n`;

@@ -1,8 +1,13 @@
+/**
+ * The roles in an interop run. Each role can be played by our build or by an external command, such as a 0.6.12 binary.
+ */
+
 export const ROLES = ["server", "other-server", "client"] as const;
 export type Role = (typeof ROLES)[number];
-/** What else takes part in some rows: the first release, which is built from the repository's history. */
+/** A role, or one of the executables of the first release, which some rows build from the repository's history. */
 export type Program = Role | "first-server" | "first-client";
 
+/** Maps a letter of a row's `cluster` string to its participant. */
 export function roleOf(letter: string): Program {
   return letter === "s" ? "server" : letter === "f" ? "first-server" : "other-server";
 }

@@ -1,30 +1,39 @@
-/** One row of the table: what runs, on whose commands, and the fault that must turn it red. */
+/**
+ * Defines a row, which is one test case of the interop suite: its cluster, its steps, and an injected fault that must
+ * make it fail.
+ */
 import type { Role } from "./role.ts";
 import type { Fault, Scene } from "./scene.ts";
 
-/** What 0.6.12 has not: a row that needs it is skipped where the role's command is a foreign one. */
+/** A feature that 0.6.12 does not have. A row that needs it is skipped if an external command plays the role. */
 export type Need = { readonly role: Role; readonly feature: string };
 
-/** A fault of this row: done at a point that its run passes; what the judge must say then. */
+/**
+ * The fault that `--plant` injects into a row, with its description (`what`) and the failure message that it must cause
+ * (`says`).
+ */
 export type Plant = Fault & {
   readonly what: string;
   readonly says: RegExp;
 };
 
 export type Row = {
-  /** Stable: scripts name it. */
+  /** A stable ID, which scripts pass to `--only`. */
   readonly id: string;
   readonly title: string;
-  /** Its servers by number from 1: `s` runs the command of `--server`, `o` that of `--other-server`, `f` the first release. */
+  /**
+   * One letter per server, starting with server 1: `s` runs the `--server` command, `o` the `--other-server` command,
+   * and `f` the first release.
+   */
   readonly cluster: string;
-  /** Programs of the first release take part. */
+  /** Set if the row needs the executables of the first release. */
   readonly first?: true;
   readonly needs?: readonly Need[];
   readonly run: (scene: Scene) => Promise<void>;
   readonly plant: Plant;
 };
 
-/** Of every server in a cluster, both kinds. */
+/** Requires a feature of both server roles. */
 export function servers(feature: string): readonly Need[] {
   return [
     { role: "server", feature },

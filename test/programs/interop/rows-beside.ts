@@ -1,6 +1,8 @@
 /**
- * What a server or client of this version must not do beside those of 0.6.12: names that end them, blocks that they do not have,
- * connections that end too early, a proof that they cannot give. With our programs alone all of it just works.
+ * Interop rows for behaviour that could break a cluster with 0.6.12 servers or clients: file names that crash them,
+ * blocks that they cannot supply, connections that close too early, and key proofs that they cannot give.
+ *
+ * These rows pass trivially when every role runs our build.
  */
 import { readdirSync, writeFileSync } from "node:fs";
 import { pause } from "../../rig/process.ts";
@@ -14,7 +16,7 @@ import { holds, wrong } from "./wrong.ts";
 
 const PATH = "/site/current";
 const BEFORE = site("one");
-const CRASHED = 101; // the status of a client of 0.6.12 that panics
+const CRASHED = 101; // The exit status of a 0.6.12 client that panics.
 const SHORT = { options: ["-t", "15s"] };
 const LATIN = Buffer.from("J\xfcrgen.txt", "latin1");
 
@@ -31,7 +33,7 @@ async function notText(scene: Scene, entry: number): Promise<void> {
       await scene.until(`server ${node} has the name`, () => (has(node) ? null : "not yet"));
   else holds(`the refusal names the file: ${stderr}`, stderr.includes("J\\xfcrgen.txt"));
   await scene.at("ended");
-  // All servers still run, and take another tree.
+  // All servers must still be running and accept another upload.
   const after = site("two");
   await scene.upload("replace", after, PATH, scene.hosts(entry), SHORT);
   await scene.haveAll(PATH, after);
@@ -59,7 +61,7 @@ const moved = (): Tree => {
   return new Map([...BEFORE, ["/moved", own] as const].filter(([path]) => path !== "/data/own"));
 };
 
-/** Clients connect without pause while a server is stopped and started again. */
+/** Runs uploads back to back while a server is repeatedly stopped and restarted. */
 async function stopsUnderClients(scene: Scene): Promise<void> {
   await scene.startAll();
   const over = new AbortController();
@@ -93,7 +95,7 @@ async function stopsUnderClients(scene: Scene): Promise<void> {
   await scene.haveAll(PATH, BEFORE);
 }
 
-/** A server that has proved a key of the cluster is exchanged for one that cannot; the others are reloaded. */
+/** Downgrades a server that has proved the cluster key to one that cannot, and then reloads the other servers. */
 async function goesBack(scene: Scene): Promise<void> {
   const ours = [1, 3];
   const { role } = scene.setup(2);
@@ -114,7 +116,7 @@ async function goesBack(scene: Scene): Promise<void> {
   await scene.stop(2, "SIGTERM");
   const setup = scene.setup(2);
   setup.role = role;
-  // Of this version a server without the key takes the part of the old one.
+  // If our build plays this role, open mode emulates a server without cluster key support.
   if (!scene.isForeign(role)) setup.options = ["--mode", "open"];
   await scene.start(2);
   await scene.at("back");
@@ -130,7 +132,10 @@ async function historyCounts(scene: Scene): Promise<void> {
   holds(`history counts three servers: ${stdout}`, stdout.includes("on 3 of 3 servers"));
 }
 
-/** Servers of 0.6.12 do not read `server.yaml`: they check nothing, and may be named for that. */
+/**
+ * 0.6.12 servers ignore `server.yaml`, so the client may report that they ran no check hook. It must not report that
+ * about our servers.
+ */
 async function namesUnchecked(scene: Scene): Promise<void> {
   for (const node of scene.all) {
     scene.writeConfig(node);
@@ -159,7 +164,7 @@ async function withoutCheck(scene: Scene): Promise<void> {
   await scene.start(1);
 }
 
-/** The client asks which key has signed the version, and 0.6.12 has no such page. */
+/** The client queries which key signed the version, but 0.6.12 has no such status page. */
 async function ofAnotherSigner(scene: Scene): Promise<void> {
   const colleague = scene.newKey("colleague");
   scene.setupAll((setup) => (setup.masterKeys = [scene.key, colleague]));
@@ -174,7 +179,7 @@ async function ofAnotherSigner(scene: Scene): Promise<void> {
 export const BESIDE: readonly Row[] = [
   {
     id: "not-text-through-server",
-    title: "a name that is not UTF-8 reaches all servers, or is refused, and ends none",
+    title: "a non-UTF-8 name is replicated or refused, and crashes no server",
     cluster: "so",
     needs: client("a refusal of names that end servers"),
     run: (scene) => notText(scene, 1),
@@ -182,7 +187,7 @@ export const BESIDE: readonly Row[] = [
   },
   {
     id: "not-text-through-other",
-    title: "the same through the second kind alone",
+    title: "a non-UTF-8 name crashes no server in a cluster of --other-server only",
     cluster: "oo",
     needs: client("a refusal of names that end servers"),
     run: (scene) => notText(scene, 1),
@@ -190,35 +195,35 @@ export const BESIDE: readonly Row[] = [
   },
   patched(
     "patch-rename",
-    "a file is renamed, in a cluster of the second kind",
+    "patch renames a file in a cluster of --other-server only",
     ["--rename", "/data/own:/moved"],
     moved(),
     "/moved",
   ),
   patched(
     "patch-copy",
-    "a file is copied there",
+    "patch copies a file in a cluster of --other-server only",
     ["--copy", "/data/same:/again"],
     new Map([...BEFORE, ["/again", BEFORE.get("/data/same") ?? wrong("the site has this file")] as const]),
     "/again",
   ),
   patched(
     "patch-set-exec",
-    "a file becomes a program there",
+    "patch sets the executable bit in a cluster of --other-server only",
     ["--set-exec", "/index.html"],
     new Map([...BEFORE, ["/index.html", program("<p>one</p>\n")] as const]),
     "/index.html",
   ),
   {
     id: "put-file-of-another-signer",
-    title: "a file is put into a version that another key has signed",
+    title: "put-file changes a version that another key signed",
     cluster: "so",
     run: ofAnotherSigner,
     plant: removed("ended", 1, PATH, "/new"),
   },
   {
     id: "history-counts-all",
-    title: "history counts the servers of both kinds that have the present version",
+    title: "history counts the servers of both implementations that have the current version",
     cluster: "soo",
     needs: [...client("history"), { role: "server", feature: "history" }],
     run: historyCounts,
@@ -226,22 +231,27 @@ export const BESIDE: readonly Row[] = [
   },
   {
     id: "checked-nothing",
-    title: "after an upload and a rollback no server that has a check is said to have checked nothing",
+    title: "sync and rollback do not report a missing check hook for servers that ran one",
     cluster: "sso",
     needs: [...client("rollback"), { role: "server", feature: "hooks" }],
     run: namesUnchecked,
-    plant: { at: "there", what: "one has no check", act: withoutCheck, says: /server 1 has checked it/ },
+    plant: {
+      at: "there",
+      what: "server 1 has no check hook",
+      act: withoutCheck,
+      says: /server 1 has checked it/,
+    },
   },
   {
     id: "stop-under-clients",
-    title: "no client crashes that connects while a server stops",
+    title: "a client does not crash when it connects to a server that is shutting down",
     cluster: "so",
     run: stopsUnderClients,
     plant: killed("ended", 2),
   },
   {
     id: "back-from-a-cluster-key",
-    title: "a server that cannot prove the cluster key any more is heard after a reload of the others",
+    title: "peers accept a server that lost its cluster key once they are reloaded",
     cluster: "sos",
     needs: [{ role: "server", feature: "a cluster key" }],
     run: goesBack,

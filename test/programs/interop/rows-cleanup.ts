@@ -1,4 +1,7 @@
-/** Removal with identical settings: what goes, what is kept, and what is said about it. */
+/**
+ * Interop rows for auto-clean: with identical settings, both implementations must remove, retain and report the same
+ * images.
+ */
 import { writeFileSync } from "node:fs";
 import { imagesIn } from "./disk.ts";
 import { configured } from "./faults.ts";
@@ -7,7 +10,8 @@ import type { Plant, Row } from "./row.ts";
 import type { Scene } from "./scene.ts";
 import { site } from "./trees.ts";
 
-const LOOK_MS = 70_000; // 0.6.12 looks at a directory every ten or twenty seconds; ours removes at the second look
+/** 0.6.12 checks a directory every 10 to 20 seconds, and our server removes an image on its second pass. */
+const LOOK_MS = 70_000;
 const NAMES = ["v1", "v2", "v3", "v4"];
 
 function settings(scene: Scene, keepList: boolean, keep = 2): string {
@@ -21,7 +25,7 @@ function settings(scene: Scene, keepList: boolean, keep = 2): string {
   return lines.map((line) => `${line}\n`).join("");
 }
 
-/** Four versions come, and two stay, the same on both. */
+/** Builds a row that uploads four versions and expects the same two to remain on both servers. */
 function cleans(
   id: string,
   title: string,
@@ -58,7 +62,7 @@ function cleans(
   };
 }
 
-/** A removed image on a page, as `[vpath, image id]`. */
+/** Waits until a status page of each server lists the removed image as `[vpath, image id]`. */
 async function told(scene: Scene, page: string, nodes: readonly number[]): Promise<void> {
   const entry = JSON.stringify(["/site/v2", imageOf(site("v2")).id]);
   for (const node of nodes)
@@ -73,7 +77,7 @@ const nothing = () => Promise.resolve();
 export const CLEANUPS: readonly Row[] = [
   cleans(
     "clean-oldest",
-    "the oldest go on both kinds, and come back from neither",
+    "both implementations remove the oldest images, and neither brings them back",
     false,
     ["v3", "v4"],
     nothing,
@@ -87,7 +91,7 @@ export const CLEANUPS: readonly Row[] = [
   ),
   cleans(
     "clean-keep-list",
-    "what the keep list names stays, and counts for the least that is kept",
+    "an image on the keep list is retained and counts towards the minimum",
     true,
     ["v1", "v4"],
     nothing,
@@ -99,13 +103,13 @@ export const CLEANUPS: readonly Row[] = [
   ),
   cleans(
     "page-deleted",
-    "/deleted/: what was removed here",
+    "/deleted/ lists the images that this server removed",
     false,
     ["v3", "v4"],
     (scene) => told(scene, "/deleted/", scene.all),
     {
       at: "cleaned",
-      what: "server 2 starts anew, and so has removed nothing",
+      what: "server 2 restarts and forgets its removals",
       async act(scene) {
         await scene.stop(2);
         await scene.start(2);

@@ -1,4 +1,4 @@
-/** A database that passes from one kind of server to the other, and what a start makes of what it finds. */
+/** Interop rows in which one implementation takes over the database of the other, or starts with a damaged database. */
 import { existsSync, mkdirSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { dirname } from "node:path";
 import { readState, runningFile, stateFile } from "./disk.ts";
@@ -26,7 +26,10 @@ async function baseHash(scene: Scene, node: number): Promise<string> {
 
 const inode = (scene: Scene, node: number): number => statSync(`${scene.folderOf(node, PATH)}/data/same`).ino;
 
-/** Each role in turn has the database; what it finds is whole, and what it writes the next one finds. */
+/**
+ * Builds a row in which each role takes over the same database in turn. Each must find the data intact, including the
+ * previous role's writes.
+ */
 function handed(id: string, title: string, roles: readonly [Role, ...Role[]], plant: Row["plant"]): Row {
   return {
     id,
@@ -54,7 +57,7 @@ function handed(id: string, title: string, roles: readonly [Role, ...Role[]], pl
         await scene.upload("append", V2, path, scene.hosts(1));
         await scene.haveAll(path, V2);
         const linked = statSync(`${scene.folderOf(1, path)}/data/same`).ino;
-        same("what the one has written is a link for the other", linked, first);
+        same("the new server hard-links the files of the previous one", linked, first);
       }
       await scene.upload("replace", V3, PATH, scene.hosts(1));
       await scene.haveAll(PATH, V3);
@@ -63,7 +66,10 @@ function handed(id: string, title: string, roles: readonly [Role, ...Role[]], pl
   };
 }
 
-/** A download that one kind has begun, the other takes over or forgets; the upload is then made again. */
+/**
+ * Builds a row in which one implementation starts a download and the other resumes or discards it. The upload is then
+ * repeated.
+ */
 function halfDone(id: string, title: string, from: Role, to: Role): Row {
   return {
     id,
@@ -86,7 +92,7 @@ function halfDone(id: string, title: string, from: Role, to: Role): Row {
   };
 }
 
-/** The next server does not find what the one before had. */
+/** Returns a fault that deletes a state file, so that the next server is missing an image that the previous one had. */
 function lost(at: string, path: string): Row["plant"] {
   return { ...stateGone(at, 1, path), says: /the next has the same listing: the hash of \/site is/ };
 }
@@ -94,19 +100,19 @@ function lost(at: string, path: string): Row["plant"] {
 export const DATABASES: readonly Row[] = [
   handed(
     "handed-to-other",
-    "a database passes from the first kind to the second",
+    "--other-server takes over a database from --server",
     ["server", "other-server"],
     lost("handed over", "/site/odd"),
   ),
   handed(
     "handed-to-server",
-    "a database passes from the second kind to the first",
+    "--server takes over a database from --other-server",
     ["other-server", "server"],
     lost("handed over", PATH),
   ),
   handed(
     "handed-and-back",
-    "a database passes to the second kind and back",
+    "a database survives a switch to --other-server and back",
     ["server", "other-server", "server"],
     {
       ...flipped("handed over", 1, "/site/odd", "/ab"),
@@ -115,19 +121,19 @@ export const DATABASES: readonly Row[] = [
   ),
   halfDone(
     "handed-half-done-to-other",
-    "a download that the first kind has begun, the second ends",
+    "--other-server completes an upload that was interrupted on --server",
     "server",
     "other-server",
   ),
   halfDone(
     "handed-half-done-to-server",
-    "a download that the second kind has begun, the first ends",
+    "--server completes an upload that was interrupted on --other-server",
     "other-server",
     "server",
   ),
   {
     id: "database-broken-state",
-    title: "a state that cannot be read is put aside, the others stay, and a replace heals it",
+    title: "a corrupted state file is moved aside without affecting other images, and a replace repairs it",
     cluster: "so",
     async run(scene) {
       await scene.startAll();
@@ -154,7 +160,7 @@ export const DATABASES: readonly Row[] = [
   },
   {
     id: "database-image-gone",
-    title: "an image whose directory is gone comes back at the start of either kind",
+    title: "both implementations restore a deleted image directory at startup",
     cluster: "so",
     async run(scene) {
       await scene.startWith(PATH, V1);
@@ -168,14 +174,14 @@ export const DATABASES: readonly Row[] = [
     },
     plant: {
       at: "gone",
-      what: "the peer has gone as well",
+      what: "the peer is stopped as well",
       act: (scene) => scene.stop(2),
       says: /server 1 has .*ENOENT/,
     },
   },
   {
     id: "database-foreign-tree",
-    title: "a directory that was never uploaded stays, until a replace goes there",
+    title: "a manually created directory is left alone until an upload replaces it",
     cluster: "so",
     async run(scene) {
       await scene.startAll();
@@ -192,17 +198,20 @@ export const DATABASES: readonly Row[] = [
         await scene.stop(node);
         await scene.start(node);
         holds(
-          `what nobody uploaded is still on server ${node}`,
+          `the manually created directory is still on server ${node}`,
           existsSync(`${scene.folderOf(node, "/site/mine")}/note`),
         );
         same("its state", readState(stateFile(scene.dbOf(node), "/site/mine")), null);
       }
     },
-    plant: { ...removed("there", 2, "/site", "/mine"), says: /what nobody uploaded is still on server 2/ },
+    plant: {
+      ...removed("there", 2, "/site", "/mine"),
+      says: /the manually created directory is still on server 2/,
+    },
   },
   {
     id: "database-large-again",
-    title: "both kinds start with a large image, and reuse it",
+    title: "both implementations reuse the files of a large image after a restart",
     cluster: "so",
     async run(scene) {
       await scene.startWith("/site/large", LARGE);

@@ -1,4 +1,7 @@
-/** Programs of ours with and without features in one cluster, and beside sides that have never heard of any. */
+/**
+ * Interop rows for feature negotiation: our servers and clients with features disabled, and a client that does not know
+ * about features at all.
+ */
 import { FEATURES } from "../../../kernel/features/feature.ts";
 import { RawClient } from "./raw-client.ts";
 import { client, type Row, servers } from "./row.ts";
@@ -20,7 +23,7 @@ const SMALL_FILES = tree(
 export const FEATURE_ROWS: readonly Row[] = [
   {
     id: "features-mixed",
-    title: "a server and a client without features, between others that have them",
+    title: "a server and a client with all features disabled work with servers that have them",
     cluster: "sos",
     needs: [...servers("--disable-feature"), ...client("--disable-feature")],
     async run(scene) {
@@ -41,9 +44,9 @@ export const FEATURE_ROWS: readonly Row[] = [
   },
   {
     id: "features-baseline",
-    title: "a client that offers no feature is answered without the header, and asked what 0.6.12 asks",
+    title: "a client that offers no features gets no feature header and only the requests of 0.6.12",
     cluster: "so",
-    needs: servers("features"), // else the plant would not be seen
+    needs: servers("features"), // Otherwise the injected fault would have no effect.
     async run(scene) {
       scene.apart();
       await scene.startAll();
@@ -59,6 +62,6 @@ export const FEATURE_ROWS: readonly Row[] = [
         same(`what server ${node} offers`, raw.offered, undefined);
       }
     },
-    plant: otherwise("there", "the client offers them", /what server 1 asks/),
+    plant: otherwise("there", "the client offers all features", /what server 1 asks/),
   },
 ];

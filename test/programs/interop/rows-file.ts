@@ -1,4 +1,4 @@
-/** One file of the image at a path: `edit` and `put-file`. */
+/** Interop rows for `edit` and `put-file`, which change one file of a deployed image. */
 import { existsSync, writeFileSync } from "node:fs";
 import { flipped, killed, otherwise, removed } from "./faults.ts";
 import { client, type Need, type Plant, type Row } from "./row.ts";
@@ -17,7 +17,7 @@ function changed(content: Tree, entries: Readonly<Record<string, Leaf>>): Tree {
   return new Map([...content, ...tree(entries)]);
 }
 
-/** An editor as a shell script that gets the file as `$1`. */
+/** Returns an environment whose editor is a shell script. The script receives the file as `$1`. */
 function editor(scene: Scene, script: string): Readonly<Record<string, string>> {
   const file = scene.path("editor");
   writeFileSync(file, `#!/bin/sh\n${script}\n`, { mode: 0o755 });
@@ -76,7 +76,7 @@ function puts(
   };
 }
 
-/** The first cluster is read, and each is changed on condition that it has the version that was read. */
+/** `edit` reads from the first cluster, and updates each cluster only if it still has the version that was read. */
 async function editTwoClusters(scene: Scene): Promise<void> {
   scene.setupAll((setup, node) => (setup.peers = node < 3 ? [1, 2] : [3, 4]));
   await scene.startAll();
@@ -108,25 +108,20 @@ async function editTwoClusters(scene: Scene): Promise<void> {
 }
 
 const UNLIKE_0612 = client("files of whole blocks and above one block in edit and put-file");
-const KEEPS_TREE = client("empty folders and programs kept by edit and put-file");
+const KEEPS_TREE = client("preservation of empty directories and executable bits in edit and put-file");
 const WITH_CORNERS = tree({ "/tool": program("#!/bin/sh\n"), "/empty/inside": EMPTY, "/data": "1\n" });
 
 export const FILES: readonly Row[] = [
-  edited(
-    "edit-server",
-    "a file is edited through the first kind",
-    1,
-    flipped("ended", 2, PATH, "/index.html"),
-  ),
+  edited("edit-server", "edit changes a file through --server", 1, flipped("ended", 2, PATH, "/index.html")),
   edited(
     "edit-other",
-    "a file is edited through the second kind",
+    "edit changes a file through --other-server",
     2,
     flipped("ended", 1, PATH, "/data/same"),
   ),
   {
     id: "edit-two-clusters",
-    title: "one edit changes two clusters; a cluster with another version keeps it, and is named",
+    title: "edit updates two clusters, and skips and names a cluster that has a different version",
     cluster: "soso",
     needs: client("an edit of several clusters"),
     run: editTwoClusters,
@@ -134,7 +129,7 @@ export const FILES: readonly Row[] = [
   },
   {
     id: "edit-unchanged",
-    title: "an editor that changes nothing ends with 0, and nothing is uploaded",
+    title: "edit exits with status 0 and uploads nothing when the file is unchanged",
     cluster: "so",
     async run(scene) {
       await scene.startWith(PATH, BEFORE);
@@ -147,7 +142,7 @@ export const FILES: readonly Row[] = [
   },
   {
     id: "edit-given-up",
-    title: "an editor that fails changes nothing, and the client does not end with 0",
+    title: "edit fails and uploads nothing when the editor fails",
     cluster: "so",
     async run(scene) {
       await scene.startWith(PATH, BEFORE);
@@ -161,7 +156,7 @@ export const FILES: readonly Row[] = [
   },
   {
     id: "edit-second-writer",
-    title: "an edit of a version that was replaced meanwhile is refused, and changes nothing",
+    title: "edit is rejected when the version was replaced while the editor was open",
     cluster: "so",
     async run(scene) {
       const after = site("two");
@@ -182,7 +177,7 @@ export const FILES: readonly Row[] = [
   },
   puts(
     "put-file-over",
-    "a file is replaced through the first kind",
+    "put-file replaces a file through --server",
     "so",
     "/data/rates.json",
     "{}\n",
@@ -191,7 +186,7 @@ export const FILES: readonly Row[] = [
   ),
   puts(
     "put-file-new",
-    "a file is added through the second kind",
+    "put-file adds a file through --other-server",
     "so",
     "/new.txt",
     "new\n",
@@ -200,7 +195,7 @@ export const FILES: readonly Row[] = [
   ),
   puts(
     "put-file-deep",
-    "folders on its way are made",
+    "put-file creates missing parent directories",
     "os",
     "/a/b/c/new.txt",
     "deep\n",
@@ -209,7 +204,7 @@ export const FILES: readonly Row[] = [
   ),
   {
     id: "put-file-through-a-file",
-    title: "a file in the middle of the path is an error, and changes nothing",
+    title: "put-file fails when a parent of the path is a file",
     cluster: "so",
     async run(scene) {
       await scene.startWith(PATH, BEFORE);
@@ -218,12 +213,12 @@ export const FILES: readonly Row[] = [
       if (status === 0) wrong("the client ended with 0");
       await scene.haveAll(PATH, BEFORE);
     },
-    plant: otherwise("there", "there is no file in its way", /ended with 0/),
+    plant: otherwise("there", "no parent of the path is a file", /ended with 0/),
   },
   ...[0, 32_768, 65_536, 1_000_000].map((size) =>
     puts(
       `put-file-of-${size}`,
-      `a file of ${size} bytes is put`,
+      `put-file uploads a file of ${size} bytes`,
       "so",
       "/of-a-size",
       noise("put", size),
@@ -234,7 +229,7 @@ export const FILES: readonly Row[] = [
   ),
   puts(
     "put-file-keeps-tree",
-    "empty folders and programs stay what they are",
+    "put-file preserves empty directories and executable bits",
     "so",
     "/tool",
     "#!/bin/sh\n# new\n",
@@ -248,7 +243,7 @@ export const FILES: readonly Row[] = [
   ),
   {
     id: "edit-absent",
-    title: "a directory that is not there ends the client",
+    title: "edit exits when the directory does not exist",
     cluster: "s",
     needs: client("an end where a directory is absent; 0.6.12 waits for ever"),
     async run(scene) {
@@ -258,14 +253,14 @@ export const FILES: readonly Row[] = [
     },
     plant: {
       at: "started",
-      what: "it is there",
+      what: "the directory exists",
       act: (scene) => scene.upload("append", BEFORE, PATH, scene.hosts(1)),
       says: /ended with 0/,
     },
   },
   {
     id: "edit-servers-live",
-    title: "both kinds live on after an edit of a file that is not there",
+    title: "both implementations survive an edit of a file that does not exist",
     cluster: "so",
     async run(scene) {
       await scene.startWith(PATH, BEFORE);

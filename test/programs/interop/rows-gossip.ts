@@ -1,4 +1,7 @@
-/** The datagrams of 0.6.12, as either kind sends them to a peer that the suite plays by hand, and takes them from it. */
+/**
+ * Interop rows for the gossip datagrams of 0.6.12, which both implementations must exchange correctly with a scripted
+ * peer.
+ */
 import { asArray, asHex, asMap, bytesOf, encode } from "../../rig/speaker/cbor.ts";
 import { hash, imageOf, payload, sign } from "./image.ts";
 import { configHash, RawPeer } from "./raw-peer.ts";
@@ -16,7 +19,7 @@ const [V1, V2] = [site("one"), site("two")];
 export const GOSSIPS: readonly Row[] = [
   gossip(
     "gossip-config-sync",
-    "a peer that does not know the list of directories is told, in order, and no further once it does",
+    "a server sends its sorted base directories to a peer until the peer echoes their hash",
     async (scene, peer) => {
       const list = ["/another", "/site"];
       for (const node of scene.all) {
@@ -37,12 +40,16 @@ export const GOSSIPS: readonly Row[] = [
         same(`lists of server ${node} after it was known`, peer.heard(node, "ConfigSync").length, before);
       }
     },
-    { what: "it is not known after all", act: () => undefined, says: /lists of server 1 after it was known/ },
+    {
+      what: "the peer never echoes the hash",
+      act: () => undefined,
+      says: /lists of server 1 after it was known/,
+    },
     { site: {}, another: {} },
   ),
   gossip(
     "gossip-base-dirs",
-    "every second the hashes of its directories come from its listening port",
+    "a server gossips its base directory digests every second from its listening port",
     async (scene, peer) => {
       for (const node of scene.all)
         await scene.until(`server ${node} tells the hash of /site`, () => {
@@ -54,7 +61,7 @@ export const GOSSIPS: readonly Row[] = [
         });
       const [packet] = peer.heard(1, "BaseDirs");
       same(
-        "members in their order",
+        "the order of the fields",
         [...(packet?.body.keys() ?? [])],
         ["in_progress", "watching", "deleted", "base_dirs", "complete"],
       );
@@ -68,7 +75,7 @@ export const GOSSIPS: readonly Row[] = [
   ),
   gossip(
     "gossip-complete-ack",
-    "a completion is acknowledged to its sender, whether a client waits for it or not",
+    "a server acknowledges a Complete message even if no client is waiting for it",
     async (scene, peer) => {
       for (const node of scene.all) {
         const path = scene.planted ? "/site/elsewhere" : PATH;
@@ -80,11 +87,11 @@ export const GOSSIPS: readonly Row[] = [
         });
       }
     },
-    { what: "another path is told", act: () => undefined, says: /server 1 acknowledges/ },
+    { what: "the peer sends a different path", act: () => undefined, says: /server 1 acknowledges/ },
   ),
   gossip(
     "gossip-pulls",
-    "an image that a peer made by hand announces is fetched from it, by its address and port",
+    "a server fetches an announced image from the announcing peer's address and port",
     async (scene, peer) => {
       const image = imageOf(V2);
       const timestamp = Date.now();
@@ -107,7 +114,7 @@ export const GOSSIPS: readonly Row[] = [
         if (type === "GetIndex") return { data: image.index };
         const block = image.blocks.get(asHex(fields.get("hash")));
         const [path, , offset] = asArray(fields.get("hint"));
-        // A daemon of 0.6.12 needs the hint, and knows nothing of hashes.
+        // Require the hint, as a 0.6.12 server does: it cannot look up a block by its hash.
         if (
           type !== "GetBlock" ||
           block === undefined ||
@@ -125,14 +132,14 @@ export const GOSSIPS: readonly Row[] = [
         });
     },
     {
-      what: "its signature is of a key that no server has",
+      what: "the image is signed with an unknown key",
       act: () => undefined,
       says: /server 1 has \/site\/pulled: ENOENT/,
     },
   ),
 ];
 
-/** Servers that list a peer made by hand. */
+/** Builds a row whose servers list a scripted peer. */
 function gossip(
   id: string,
   title: string,

@@ -1,4 +1,6 @@
-/** Servers that come late, go, and come back: each gets what it misses, whichever kind it is. */
+/**
+ * Interop rows in which servers join late, restart or reconnect. Each must catch up, whichever implementation it runs.
+ */
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { until } from "../../rig/process.ts";
 import { configured, flipped, killed, otherwise, removed, stateGone } from "./faults.ts";
@@ -47,7 +49,7 @@ function joins(
   };
 }
 
-/** One is down while the others replace; it comes back with what it had. */
+/** Builds a row in which server 2 is down during a replace, and then restarts with its old data. */
 function misses(
   id: string,
   title: string,
@@ -77,7 +79,7 @@ function misses(
   };
 }
 
-/** Both are apart, each takes an image for the same path, and then they meet. */
+/** Builds a row in which two isolated servers accept different images for the same path, and are then connected. */
 function conflict(id: string, title: string, older: number, append: boolean, plant: Row["plant"]): Row {
   return {
     id,
@@ -110,11 +112,11 @@ async function meet(scene: Scene): Promise<void> {
   for (const node of scene.all) await scene.start(node);
 }
 
-/** A newer replace at one of them while they are apart decides otherwise. */
+/** Returns a fault that uploads a newer image to one server during the isolation, which changes the winner. */
 function overtaken(node: number): Row["plant"] {
   return {
     at: "apart",
-    what: `server ${node} gets a newer image that nobody expects`,
+    what: `server ${node} gets an unexpected newer image`,
     act: (scene) => scene.upload("replace", site("overtaken"), PATH, scene.hosts(node)),
     says: /has other bytes/,
   };
@@ -123,7 +125,7 @@ function overtaken(node: number): Row["plant"] {
 export const JOINS: readonly Row[] = [
   joins(
     "join-server",
-    "a server of the first kind joins two of the second and gets all",
+    "a new --server catches up from two --other-server peers",
     "oos",
     [1, 2],
     3,
@@ -131,7 +133,7 @@ export const JOINS: readonly Row[] = [
   ),
   joins(
     "join-other",
-    "a server of the second kind joins two of the first",
+    "a new --other-server catches up from two --server peers",
     "sso",
     [1, 2],
     3,
@@ -139,7 +141,7 @@ export const JOINS: readonly Row[] = [
   ),
   joins(
     "join-mixed",
-    "a server joins one of each kind",
+    "a new server catches up from one peer of each implementation",
     "sos",
     [1, 2],
     3,
@@ -147,7 +149,7 @@ export const JOINS: readonly Row[] = [
   ),
   {
     id: "join-unlisted",
-    title: "an unlisted server that lists another one gets what it misses",
+    title: "a server catches up from a peer that does not list it",
     cluster: "so",
     needs: servers("answers to servers that it does not list"),
     async run(scene) {
@@ -160,43 +162,67 @@ export const JOINS: readonly Row[] = [
     },
     plant: {
       at: "before the join",
-      what: "it lists nobody",
+      what: "the new server lists no peers",
       act: (scene) => void (scene.setup(2).peers = []),
       says: /server 2 has/,
     },
   },
   misses(
     "restart-other-killed",
-    "a server of the second kind is killed, and comes back to what it missed",
+    "--other-server catches up after it was killed",
     "so",
     "SIGKILL",
     killed("missed", 1),
   ),
-  misses("restart-server-killed", "the same of the first kind", "os", "SIGKILL", killed("missed", 1)),
-  misses("restart-other-stopped", "the second kind is asked to stop", "so", "SIGTERM", killed("missed", 1)),
-  misses("restart-server-stopped", "the first kind is asked to stop", "os", "SIGTERM", killed("missed", 1)),
+  misses(
+    "restart-server-killed",
+    "--server catches up after it was killed",
+    "os",
+    "SIGKILL",
+    killed("missed", 1),
+  ),
+  misses(
+    "restart-other-stopped",
+    "--other-server catches up after a clean shutdown",
+    "so",
+    "SIGTERM",
+    killed("missed", 1),
+  ),
+  misses(
+    "restart-server-stopped",
+    "--server catches up after a clean shutdown",
+    "os",
+    "SIGTERM",
+    killed("missed", 1),
+  ),
   conflict(
     "conflict-newer-at-other",
-    "of two images at one path the newer wins on both",
+    "the newer of two conflicting images wins when --other-server has it",
     1,
     false,
     overtaken(1),
   ),
-  conflict("conflict-newer-at-server", "the same the other way round", 2, false, overtaken(2)),
+  conflict(
+    "conflict-newer-at-server",
+    "the newer of two conflicting images wins when --server has it",
+    2,
+    false,
+    overtaken(2),
+  ),
   conflict(
     "conflict-append-only",
-    "where nothing may be replaced each keeps its own",
+    "each server keeps its own conflicting image in an append-only directory",
     1,
     true,
     configured(
-      "both may be replaced",
+      "the directory is not append-only",
       (scene) => scene.setupAll((setup) => (setup.directories = { site: {} })),
       /has other bytes/,
     ),
   ),
   {
     id: "conflict-equal-times",
-    title: "of two images of one millisecond the same wins on both",
+    title: "both servers choose the same winner for equal timestamps",
     cluster: "so",
     needs: servers("a decision between equal timestamps"),
     async run(scene) {
@@ -222,21 +248,21 @@ export const JOINS: readonly Row[] = [
   },
   {
     id: "killed-in-download-other",
-    title: "the second kind is killed in the middle of a download, and has it in the end",
+    title: "--other-server completes a download after it was killed midway",
     cluster: "so",
     run: (scene) => killedInDownload(scene, 2),
     plant: killed("restarted", 1),
   },
   {
     id: "killed-in-download-server",
-    title: "the first kind is killed in the middle of a download, and has it in the end",
+    title: "--server completes a download after it was killed midway",
     cluster: "so",
     run: (scene) => killedInDownload(scene, 1),
     plant: killed("restarted", 2),
   },
   {
     id: "killed-client-when-safe",
-    title: "all servers finish when the client is killed after it was told that it may go",
+    title: "all servers finish when the client is killed after `safe to disconnect`",
     cluster: "sos",
     needs: [...ours("`safe to disconnect`"), ...servers("reports of the blocks that they hold")],
     run: killedWhenSafe,
@@ -249,14 +275,17 @@ export const JOINS: readonly Row[] = [
 ];
 
 /**
- * The uploader gives one file only when the killed server is back; it is then connected to the other server alone. A server
- * of ours does not fetch again what it had written.
+ * Kills a server during a download and checks that it completes the image. Our server must not fetch the blocks that it
+ * had already written.
+ *
+ * The uploader withholds one file until the killed server has restarted. By then, the uploader is connected only to the
+ * other server.
  */
 async function killedInDownload(scene: Scene, victim: number): Promise<void> {
   await scene.startAll();
   const [given, held] = [noise("given", 2_000_000), noise("held", 100_000)];
   const content = tree({ "/given": given, "/held": held });
-  imageOf(content); // hashed first: a server ends a connection that is silent meanwhile
+  imageOf(content); // Hash in advance, because a server closes an idle connection.
   const both = await Promise.all(scene.all.map((node) => RawClient.connect(scene, node)));
   const areOurs = !scene.isForeign("server") && !scene.isForeign("other-server");
   for (const client of both) {
@@ -270,7 +299,7 @@ async function killedInDownload(scene: Scene, victim: number): Promise<void> {
     return readdirSync(root).some((stage) => isWritten(`${root}/${stage}/given`)) ? null : "not yet";
   });
   await scene.stop(victim);
-  holds("a part of an image is not shown", !existsSync(scene.folderOf(victim, PATH)));
+  holds("a partial image is not visible", !existsSync(scene.folderOf(victim, PATH)));
   const served = async (): Promise<number> => (areOurs ? scene.bytesOf(3 - victim, "served") : 0);
   const before = await served();
   await scene.start(victim);
@@ -286,11 +315,14 @@ async function killedWhenSafe(scene: Scene): Promise<void> {
   const content = tree({ "/data": noise("safe", 4_000_000) });
   const running = scene.client("sync", ["--replace", `${scene.source(content)}:${PATH}`], scene.hosts(1));
   await until(
-    "the client may go",
+    "it is safe to disconnect",
     () => running.log().includes("safe to disconnect") || running.end() !== null,
     60_000,
   );
   await running.stop("SIGKILL");
-  holds(`the client was told that it may go: ${running.log()}`, running.log().includes("safe to disconnect"));
+  holds(
+    `the client printed "safe to disconnect": ${running.log()}`,
+    running.log().includes("safe to disconnect"),
+  );
   await scene.haveAll(PATH, content);
 }

@@ -1,6 +1,9 @@
 /**
- * Clusters in the middle of an upgrade: servers with different features, and servers and clients of the first release. Each
- * stores the right bytes, none hears what it does not know, and those that share a feature use it.
+ * Interop rows for a cluster in the middle of an upgrade: servers with different features, and servers and clients of
+ * the first release.
+ *
+ * Every server must store the right bytes and receive no message that it does not understand. Servers that share a
+ * feature must use it.
  */
 import { killed } from "./faults.ts";
 import { client, type Row, servers } from "./row.ts";
@@ -10,7 +13,11 @@ import { holds } from "./wrong.ts";
 
 const PATH = "/site/current";
 const LARGE = 6_000_000;
-const PLACE = 500_001; // no block begins there, and more is missing behind it than a server fetches without a search
+/**
+ * Not on a block boundary, and followed by enough data that a server searches for moved blocks instead of fetching
+ * them.
+ */
+const PLACE = 500_001;
 
 const before = noise("a large file", LARGE);
 const after = Buffer.concat([before.subarray(0, PLACE), noise("inserted", 1_000), before.subarray(PLACE)]);
@@ -22,9 +29,9 @@ const SECOND = withLarge("two", before);
 const INSERTED = withLarge("two", after);
 
 type Mix = Pick<Row, "id" | "title" | "cluster"> & {
-  /** Features that a server does not have, by its number. */
+  /** The features to disable, by server number. */
   readonly without?: Readonly<Record<number, readonly string[]>>;
-  /** Servers that find moved blocks: of an insertion they fetch little. */
+  /** The servers that detect moved blocks, and so must fetch little data for an insertion. */
   readonly finders: readonly number[];
   readonly entry: number;
   readonly client?: "first-client";
@@ -66,12 +73,12 @@ function mixed({ id, title, cluster, without = {}, finders, entry, client: progr
 }
 
 /**
- * Warnings that an older server has in any cluster: it hears of an image before any other server has a block of it, and
- * writes more lines than its log takes.
+ * Warnings that an older server logs in any cluster: it learns of an image before any peer has a block of it, and it
+ * exceeds its log rate limit.
  */
 const USUAL: readonly string[] = ["download_stalled", "lines_held_back"];
 
-/** Lines about messages that a server does not accept, and everything else that an operator is warned of. */
+/** Returns true for a log line about a rejected packet, and for any other unexpected warning or error. */
 function isStrange(line: string): boolean {
   const event = /"event":"(\w+)"/.exec(line)?.[1] ?? "";
   return (
@@ -82,7 +89,7 @@ function isStrange(line: string): boolean {
 export const MIXED: readonly Row[] = [
   mixed({
     id: "mixed-features",
-    title: "four servers, each with other features",
+    title: "four servers with different features replicate an image",
     cluster: "soso",
     without: { 2: ["follow"], 3: ["moved-blocks"], 4: ["many-blocks", "follow", "moved-blocks"] },
     finders: [1, 2],
@@ -90,21 +97,21 @@ export const MIXED: readonly Row[] = [
   }),
   mixed({
     id: "mixed-first-servers",
-    title: "two servers of the first release between two of this version",
+    title: "two first-release servers and two current servers replicate an image",
     cluster: "sfof",
     finders: [1, 3],
     entry: 1,
   }),
   mixed({
     id: "mixed-first-entry",
-    title: "the client knows only a server of the first release",
+    title: "the client uploads through a first-release server",
     cluster: "fso",
     finders: [2, 3],
     entry: 1,
   }),
   mixed({
     id: "mixed-first-client",
-    title: "a client of the first release, and a server of it beside two of this version",
+    title: "a first-release client uploads to a cluster of old and current servers",
     cluster: "sof",
     finders: [],
     entry: 1,

@@ -1,4 +1,7 @@
-/** Every status page of 0.6.12, from either kind, as a script of an operator reads it. */
+/**
+ * Interop rows for every status page of 0.6.12. Both implementations must serve the fields that operators' scripts
+ * read.
+ */
 import { readFileSync, writeFileSync } from "node:fs";
 import { readState, stateFile } from "./disk.ts";
 import { configured, otherwise } from "./faults.ts";
@@ -20,7 +23,10 @@ function fieldsOf(value: unknown): Page {
   return typeof value === "object" && value !== null ? (value as Page) : {};
 }
 
-/** The page of every server, once it says what it must: null, or what is the matter. */
+/**
+ * Waits until a page is correct on each server. `matter` returns null for a correct page, and otherwise describes the
+ * mismatch.
+ */
 async function shows(
   scene: Scene,
   page: string,
@@ -31,7 +37,7 @@ async function shows(
     await scene.until(`${page} of server ${node}`, async () => matter(await scene.page(node, page), node));
 }
 
-/** Null when both are the same as JSON. */
+/** Compares two values as JSON. Returns null if they are equal, and otherwise describes the mismatch. */
 function unlike(found: unknown, expected: unknown): string | null {
   const [left, right] = [JSON.stringify(found), JSON.stringify(expected)];
   return left === right ? null : `it shows ${left?.slice(0, 500)}, not ${right}`;
@@ -39,7 +45,7 @@ function unlike(found: unknown, expected: unknown): string | null {
 
 const other = (scene: Scene, node: number) => scene.setup(3 - node);
 
-/** A page of servers that have one image each. */
+/** Builds a row that checks a page once both servers have one image. */
 function page(id: string, title: string, matter: (scene: Scene) => Promise<void>, plant: Plant): Row {
   return {
     id,
@@ -54,7 +60,7 @@ function page(id: string, title: string, matter: (scene: Scene) => Promise<void>
   };
 }
 
-/** A page while an upload waits for its blocks at server 1, or at both. */
+/** Builds a row that checks a page while an upload to server 1 is stalled waiting for blocks. */
 function during(id: string, title: string, matter: (scene: Scene) => Promise<void>): Row {
   return {
     id,
@@ -73,13 +79,13 @@ function during(id: string, title: string, matter: (scene: Scene) => Promise<voi
     },
     plant: otherwise(
       "running",
-      "the download ends and the uploader goes",
+      "the download completes and the uploader disconnects",
       /page|\/(downloading|watching|watched)/,
     ),
   };
 }
 
-/** What a peer made by hand says of itself, as pairs of a path and an image. */
+/** Builds a row that checks how a page shows the (path, image) pairs that a scripted peer gossips. */
 function byHand(
   id: string,
   title: string,
@@ -102,14 +108,14 @@ function byHand(
           return unlike(fieldsOf(await scene.page(node, name))[peer.machine], [[PATH, image]]);
         });
     },
-    plant: otherwise("started", "the peer says another image", /it shows \[\["\/site\/current","eeee/),
+    plant: otherwise("started", "the peer gossips a different image", /it shows \[\["\/site\/current","eeee/),
   };
 }
 
 export const PAGES: readonly Row[] = [
   page(
     "page-status",
-    "/status/: its names and its version",
+    "/status/ shows the machine ID, host name and version",
     (scene) =>
       shows(scene, "/status/", (body, node) => {
         const { machine_id, hostname, version } = fieldsOf(body);
@@ -124,7 +130,7 @@ export const PAGES: readonly Row[] = [
   ),
   page(
     "page-configs",
-    "/configs/: its directories",
+    "/configs/ lists the base directories",
     async (scene) => {
       await shows(scene, "/configs/", (body) => {
         const { append_only, num_levels, auto_clean } = fieldsOf(fieldsOf(body)["site"]);
@@ -132,14 +138,14 @@ export const PAGES: readonly Row[] = [
       });
     },
     configured(
-      "one cleans up",
+      "one server has auto-clean enabled",
       (scene) => (scene.setup(1).directories = { site: { more: "auto-clean: true\n" } }),
       /it shows \[false,1,true\]/,
     ),
   ),
   page(
     "page-base-dirs",
-    "/base-dirs/: the hash of what the state files say, the same on both",
+    "/base-dirs/ shows the digest of the state files, which is equal on both servers",
     async (scene) => {
       await shows(scene, "/base-dirs/", (body, node) => {
         const { hash: found, num_subdirs, num_downloading } = fieldsOf(fieldsOf(body)["/site"]);
@@ -162,7 +168,7 @@ export const PAGES: readonly Row[] = [
   ),
   page(
     "page-list-dir",
-    "/list-dir/site: each image with its signatures, which hold",
+    "/list-dir/site lists each image with valid signatures",
     (scene) =>
       shows(scene, "/list-dir/site", (body, node) => {
         const { image, signatures } = fieldsOf(fieldsOf(body)["current"]);
@@ -188,7 +194,7 @@ export const PAGES: readonly Row[] = [
   ),
   page(
     "page-peers",
-    "/peers/: the others by machine id, with address and name of peers.txt",
+    "/peers/ lists peers by machine ID, with their address and name from peers.txt",
     (scene) =>
       shows(scene, "/peers/", (body, node) => {
         const { id, addr, name } = fieldsOf(fieldsOf(body)[String(3 - node).padStart(32, "0")]);
@@ -197,7 +203,7 @@ export const PAGES: readonly Row[] = [
       }),
     {
       at: "there",
-      what: "one starts anew and lists nobody",
+      what: "one server restarts without peers",
       async act(scene) {
         await scene.stop(1);
         scene.setup(1).peers = [];
@@ -208,21 +214,21 @@ export const PAGES: readonly Row[] = [
   ),
   page(
     "page-cluster-configs",
-    "/cluster/configs/: what each peer has, with the hash of the list",
+    "/cluster/configs/ lists each peer's base directories and their hash",
     (scene) =>
       shows(scene, "/cluster/configs/", (body, node) => {
         const { hash: found, configs } = fieldsOf(fieldsOf(body)[String(3 - node).padStart(32, "0")]);
         return unlike([found, configs], [configHash(["/site"]), ["/site"]]);
       }),
     configured(
-      "one has a directory more",
+      "one server has an extra base directory",
       (scene) => (scene.setup(2).directories = { site: {}, more: {} }),
       /cluster\/configs.* of server 1/,
     ),
   ),
   page(
     "page-cluster-dirs",
-    "/cluster/dirs/: which server has which directory",
+    "/cluster/dirs/ lists the servers of each base directory",
     (scene) =>
       shows(scene, "/cluster/dirs/", (body, node) => {
         const found = fieldsOf(body)["/site"];
@@ -231,12 +237,12 @@ export const PAGES: readonly Row[] = [
           : unlike(found, ["..."]);
       }),
     configured(
-      "one has another machine id",
+      "one server has a different machine ID",
       (scene) => (scene.setup(2).machine = "f".repeat(32)),
       /cluster\/dirs.* of server 1/,
     ),
   ),
-  during("page-downloading", "/downloading/: what arrives just now", (scene) =>
+  during("page-downloading", "/downloading/ lists the downloads in progress", (scene) =>
     shows(
       scene,
       "/downloading/",
@@ -248,24 +254,35 @@ export const PAGES: readonly Row[] = [
       [1],
     ),
   ),
-  during("page-cluster-downloading", "/cluster/downloading/: what arrives at the others", (scene) =>
-    shows(
-      scene,
-      "/cluster/downloading/",
-      (body) => {
-        const { image_id, mask, source } = fieldsOf(fieldsOf(fieldsOf(body)["1".padStart(32, "0")])[PATH]);
-        return unlike([image_id, typeof mask, source], [imageOf(V1).id, "number", true]);
-      },
-      [2],
-    ),
+  during(
+    "page-cluster-downloading",
+    "/cluster/downloading/ lists the downloads in progress on peers",
+    (scene) =>
+      shows(
+        scene,
+        "/cluster/downloading/",
+        (body) => {
+          const { image_id, mask, source } = fieldsOf(fieldsOf(fieldsOf(body)["1".padStart(32, "0")])[PATH]);
+          return unlike([image_id, typeof mask, source], [imageOf(V1).id, "number", true]);
+        },
+        [2],
+      ),
   ),
-  during("page-watching", "/watching/: what a connection here waits for", (scene) =>
+  during("page-watching", "/watching/ lists the paths that this server's clients wait for", (scene) =>
     shows(scene, "/watching/", (body) => unlike(body, [PATH]), [1]),
   ),
-  during("page-cluster-watching", "/cluster/watching/: what connections to the others wait for", (scene) =>
-    shows(scene, "/cluster/watching/", (body) => unlike(fieldsOf(body)["1".padStart(32, "0")], [PATH]), [2]),
+  during(
+    "page-cluster-watching",
+    "/cluster/watching/ lists the paths that peers' clients wait for",
+    (scene) =>
+      shows(
+        scene,
+        "/cluster/watching/",
+        (body) => unlike(fieldsOf(body)["1".padStart(32, "0")], [PATH]),
+        [2],
+      ),
   ),
-  during("page-watched", "/watched/: what others wait for, and whether it is here", (scene) =>
+  during("page-watched", "/watched/ shows the local state of the paths that peers wait for", (scene) =>
     shows(
       scene,
       "/watched/",
@@ -278,7 +295,7 @@ export const PAGES: readonly Row[] = [
   ),
   byHand(
     "page-cluster-complete",
-    "/cluster/complete/: what the others have that a client waits for",
+    "/cluster/complete/ lists the awaited images that peers have completed",
     "/cluster/complete/",
     (image) => ({
       complete: new Map([[PATH, image]]),
@@ -286,7 +303,7 @@ export const PAGES: readonly Row[] = [
   ),
   byHand(
     "page-cluster-deleted",
-    "/cluster/deleted/: what the others have removed",
+    "/cluster/deleted/ lists the images that peers have removed",
     "/cluster/deleted/",
     (image) => ({
       deleted: [[PATH, image]],
@@ -294,7 +311,7 @@ export const PAGES: readonly Row[] = [
   ),
   {
     id: "page-missing",
-    title: "404 for what is no page, such as one with a query",
+    title: "unknown pages and pages with a query string return 404",
     cluster: "so",
     async run(scene) {
       await scene.startAll();
@@ -308,7 +325,7 @@ export const PAGES: readonly Row[] = [
         ]) {
           const { status, body } = await scene.answer(node, path);
           if (path !== "/list-dir/../etc") same(`${path} of server ${node}`, status, 404);
-          if (path === "/nothing/") same("its words", body.trim(), "Not found");
+          if (path === "/nothing/") same("the response body", body.trim(), "Not found");
         }
         const { type } = await scene.answer(node, "/status/");
         holds(`a page of server ${node} is JSON`, type.startsWith("application/json"));
@@ -316,13 +333,13 @@ export const PAGES: readonly Row[] = [
     },
     plant: otherwise(
       "started",
-      "a page that is there is asked for",
+      "an existing page is requested",
       /\/status\/ of server 1: expected 404, found 200/,
     ),
   },
 ];
 
-/** The hash of a listing, from the state files of a server. */
+/** Computes the digest of a listing from a server's state files. */
 export function listingHash(scene: Scene, node: number, names: readonly string[]): string {
   const states = names.map((name) => {
     const state =
@@ -345,7 +362,7 @@ export function listingHash(scene: Scene, node: number, names: readonly string[]
 function redate(scene: Scene, node: number): void {
   const file = stateFile(scene.dbOf(node), PATH);
   const bytes = readFileSync(file);
-  const at = bytes.indexOf(0x1b); // a number of eight bytes: the timestamp
+  const at = bytes.indexOf(0x1b); // The CBOR head of an 8-byte integer, here the timestamp.
   bytes[at + 8] = (bytes[at + 8] ?? 0) ^ 1;
   writeFileSync(file, bytes);
 }

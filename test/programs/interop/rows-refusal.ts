@@ -1,4 +1,7 @@
-/** Every reason for which a server refuses an upload, from either kind, by hand and through the client. */
+/**
+ * Interop rows for every reason that a server can give for rejecting an upload. Each is tested on both implementations,
+ * with raw requests and through the client.
+ */
 import { existsSync } from "node:fs";
 import { readTree } from "../../../adapters/demo/tree.ts";
 import type { Ended } from "../../rig/process.ts";
@@ -25,10 +28,10 @@ type Refusal = {
   readonly title: string;
   readonly reason: string;
   readonly directories?: Record<string, DirectoryOptions>;
-  /** Committed on each server before. */
+  /** Images that are committed on each server beforehand. */
   readonly before?: readonly (readonly [string, typeof V1])[];
   readonly asks: (scene: Scene) => readonly Ask[];
-  /** The same through the client, where it can be asked for that: words of `sync`. */
+  /** Returns the `sync` arguments that provoke the same rejection, or null if the client cannot provoke it. */
   readonly words?: (scene: Scene) => readonly string[] | null;
   readonly strange?: boolean;
   readonly needs?: readonly Need[];
@@ -44,7 +47,7 @@ const replace = (path: string, content = V1, more: Partial<Offer> = {}): Ask => 
   offer: { path, content, ...more },
 });
 
-/** One of each kind, each alone: what it refuses must leave its disk as it was. */
+/** Builds a row with one isolated server of each implementation. A rejected upload must leave the disk unchanged. */
 function refused({
   id,
   title,
@@ -92,7 +95,10 @@ function refused({
   };
 }
 
-/** Images, states and indexes. The files of a database itself are counters and notes, which a server writes now and then. */
+/**
+ * Returns digests of a server's images, states and indexes. It skips the other database files, such as counters, which
+ * the server rewrites periodically.
+ */
 function storedOn(scene: Scene, node: number): readonly string[] {
   const folders = [
     scene.rootOf(node),
@@ -101,7 +107,10 @@ function storedOn(scene: Scene, node: number): readonly string[] {
   return folders.filter((folder) => existsSync(folder)).map((folder) => readTree(folder).digest);
 }
 
-/** Our client also names the server, and the keys that it has tried; it prints nothing but objects that were asked for. */
+/**
+ * Checks a rejection through the client. Our client must also name the server and the keys that it tried, and keep
+ * stdout empty without `--json`.
+ */
 async function throughClient(
   scene: Scene,
   node: number,
@@ -129,7 +138,7 @@ async function throughClient(
   holds(`it names the server: ${stderr}`, isNamed);
   if (key === scene.stranger)
     holds("it names the key", stderr.includes(key.publicLine.split(" ", 2).join(" ")));
-  if (reason !== "dir_is_append_only") return; // objects are the same for every reason
+  if (reason !== "dir_is_append_only") return; // The JSON output has the same shape for every reason.
   const rows = rowsOf(await sync("--json"));
   const rejected = rows.find(({ type }) => type === "rejected");
   same(
@@ -146,26 +155,26 @@ const unless = (change: (scene: Scene) => void, what: string, reason: string) =>
 export const REFUSALS: readonly Row[] = [
   refused({
     id: "reject-no-config",
-    title: "no_config: no directory of that name",
+    title: "no_config: the base directory is not configured",
     reason: "no_config",
     asks: () => [append("/nowhere/current"), replace("/nowhere/current"), append("/nowhere/too/deep")],
     words: (scene) =>
       scene.isForeign("client") ? null : ["--replace", `${scene.source(V1)}:/nowhere/current`],
     plant: unless(
       (scene) => (scene.setup(2).directories = { site: {}, nowhere: {} }),
-      "it is configured",
+      "the base directory is configured",
       "no_config",
     ),
   }),
   refused({
     id: "reject-level",
-    title: "config_level_mismatch: another number of levels",
+    title: "config_level_mismatch: the path has the wrong depth",
     reason: "config_level_mismatch",
     asks: () => [append("/site/too/deep"), replace("/site/too/deep")],
     words: (scene) => ["--append", `${scene.source(V1)}:/site/too/deep`],
     plant: unless(
       (scene) => (scene.setup(1).directories = { site: { levels: 2 } }),
-      "it has that many",
+      "the base directory has that depth",
       "config_level_mismatch",
     ),
   }),
@@ -183,15 +192,16 @@ export const REFUSALS: readonly Row[] = [
         scene.setup(1).masterKeys = [scene.key, scene.stranger];
         scene.writeConfig(1);
       },
-      says: /the client ended with 0|expected "signature_mismatch", found null/, // as soon as the file is read again
+      // Either message is possible, depending on when the server rereads the file.
+      says: /the client ended with 0|expected "signature_mismatch", found null/,
     },
   }),
   refused({
     id: "reject-signature-of-other-path",
-    title: "signature_mismatch: a signature of another path",
+    title: "signature_mismatch: the signature is for a different path",
     reason: "signature_mismatch",
     asks: (scene) => [append(PATH, V1, { signedPath: scene.planted ? PATH : "/site/other" })],
-    plant: otherwise("there", "it is of this path", says("signature_mismatch")),
+    plant: otherwise("there", "the signature is for this path", says("signature_mismatch")),
   }),
   refused({
     id: "reject-exists",
@@ -209,7 +219,7 @@ export const REFUSALS: readonly Row[] = [
   }),
   refused({
     id: "reject-append-only",
-    title: "dir_is_append_only: a replace where nothing may be replaced",
+    title: "dir_is_append_only: a replace in an append-only directory",
     reason: "dir_is_append_only",
     directories: { site: { appendOnly: true } },
     before: [[PATH, V1]],
@@ -217,13 +227,13 @@ export const REFUSALS: readonly Row[] = [
     words: (scene) => ["--replace", `${scene.source(V2)}:${PATH}`],
     plant: unless(
       (scene) => (scene.setup(2).directories = { site: {} }),
-      "one of them may be replaced",
+      "one server's directory is not append-only",
       "dir_is_append_only",
     ),
   }),
   refused({
     id: "reject-other-than-old",
-    title: "replace_doesnt_match_index: another image is there",
+    title: "replace_doesnt_match_index: the current image is not the expected one",
     reason: "replace_doesnt_match_index",
     before: [[PATH, V1]],
     asks: () => [replace(PATH, V2, { old: imageOf(V3).id })],
@@ -237,7 +247,7 @@ export const REFUSALS: readonly Row[] = [
   }),
   refused({
     id: "reject-nothing-to-match",
-    title: "replace_doesnt_match_index: nothing is there",
+    title: "replace_doesnt_match_index: the path has no image",
     reason: "replace_doesnt_match_index",
     needs: servers("old_image as a condition where nothing is"),
     asks: () => [replace(PATH, V2, { old: imageOf(V1).id })],
@@ -251,7 +261,7 @@ export const REFUSALS: readonly Row[] = [
   }),
   refused({
     id: "reject-older",
-    title: "older_than_present: a replace signed before what is there",
+    title: "older_than_present: a replace signed earlier than the current version",
     reason: "older_than_present",
     needs: servers("a comparison of timestamps"),
     before: [[PATH, V1]],
@@ -260,26 +270,26 @@ export const REFUSALS: readonly Row[] = [
   }),
   refused({
     id: "reject-future",
-    title: "timestamp_in_future: a signature of the day after tomorrow",
+    title: "timestamp_in_future: a signature dated 15 minutes ahead",
     reason: "timestamp_in_future",
     needs: servers("a limit to the future"),
     asks: (scene) => [
       append(PATH, V2, { timestamp: Date.now() + (scene.planted ? 0 : 3 * FIVE_MINUTES_MS) }),
     ],
-    plant: otherwise("there", "it is of now", says("timestamp_in_future")),
+    plant: otherwise("there", "the timestamp is current", says("timestamp_in_future")),
   }),
   refused({
     id: "reject-reserved-name",
-    title: "reserved_name: names that 0.6.12 takes for its own files",
+    title: "reserved_name: a name that 0.6.12 uses for its own files",
     reason: "reserved_name",
     needs: servers("a check of names"),
     asks: (scene) =>
       (scene.planted ? ["/site/x-new"] : ["/site/.x", "/site/x.new"]).map((path) => append(path)),
-    plant: otherwise("there", "the name is no such name", says("reserved_name")),
+    plant: otherwise("there", "the name is not reserved", says("reserved_name")),
   }),
   refused({
     id: "reject-long-name",
-    title: "name_too_long: a name that leaves no room for what goes around it",
+    title: "name_too_long: a name too long to take the prefixes and suffixes of related files",
     reason: "name_too_long",
     needs: servers("a check of names"),
     asks: (scene) => [append(`/site/${"n".repeat(scene.planted ? 20 : 250)}`)],
@@ -287,7 +297,7 @@ export const REFUSALS: readonly Row[] = [
   }),
   {
     id: "reject-during-upload",
-    title: "already_uploading_different_version: another image is on its way there",
+    title: "already_uploading_different_version: a different image is being downloaded",
     cluster: "so",
     async run(scene) {
       scene.apart();
@@ -295,7 +305,7 @@ export const REFUSALS: readonly Row[] = [
       for (const node of scene.all) {
         const first = await RawClient.holding(scene, node, { path: PATH, content: V1 });
         const second = await RawClient.connect(scene, node);
-        await scene.at("on its way");
+        await scene.at("downloading");
         if (scene.planted) await finish(scene, first, node);
         same(
           `append to server ${node}`,
@@ -305,11 +315,15 @@ export const REFUSALS: readonly Row[] = [
         await finish(scene, first, node);
       }
     },
-    plant: otherwise("on its way", "it has arrived", says("already_uploading_different_version")),
+    plant: otherwise(
+      "downloading",
+      "the first download has finished",
+      says("already_uploading_different_version"),
+    ),
   },
   {
     id: "reject-other-old-during-upload",
-    title: "replace_doesnt_match_index: another image is on its way there",
+    title: "replace_doesnt_match_index: a different image is being downloaded",
     cluster: "so",
     async run(scene) {
       scene.apart();
@@ -317,7 +331,7 @@ export const REFUSALS: readonly Row[] = [
       for (const node of scene.all) {
         const first = await RawClient.holding(scene, node, { path: PATH, content: V1 });
         const second = await RawClient.connect(scene, node);
-        await scene.at("on its way");
+        await scene.at("downloading");
         const old = imageOf(scene.planted ? V1 : V3).id;
         same(
           `replace at server ${node}`,
@@ -327,11 +341,11 @@ export const REFUSALS: readonly Row[] = [
         await finish(scene, first, node);
       }
     },
-    plant: otherwise("on its way", "that image was meant", says("replace_doesnt_match_index")),
+    plant: otherwise("downloading", "the condition names that image", says("replace_doesnt_match_index")),
   },
   {
     id: "replace-during-upload",
-    title: "a newer replace goes before the download that runs",
+    title: "a newer replace supersedes a download in progress",
     cluster: "so",
     needs: servers("replaces that supersede a download"),
     async run(scene) {
@@ -340,13 +354,13 @@ export const REFUSALS: readonly Row[] = [
       for (const node of scene.all) {
         await RawClient.holding(scene, node, { path: PATH, content: V1 });
         const second = await RawClient.connect(scene, node);
-        await scene.at("on its way");
+        await scene.at("downloading");
         if (scene.planted) second.shut();
         same("replace", await second.upload("ReplaceDir", { path: PATH, content: V2 }), null);
         await scene.haveAll(PATH, V2, [node]);
       }
     },
-    plant: otherwise("on its way", "the newer one gives no block", /server 1 has .*ENOENT/),
+    plant: otherwise("downloading", "the newer upload withholds its blocks", /server 1 has .*ENOENT/),
   },
 ];
 

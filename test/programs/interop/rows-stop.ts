@@ -1,4 +1,7 @@
-/** A version is dropped while a server is still downloading it. 0.6.12 cannot cancel a download, so these rows take minutes with it. */
+/**
+ * Interop rows in which a version is stopped or superseded while a server is still downloading it. 0.6.12 cannot cancel
+ * a download, so these rows take minutes with it.
+ */
 import { appendFileSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { pause } from "../../rig/process.ts";
 import { killed, removed } from "./faults.ts";
@@ -11,9 +14,12 @@ import { same } from "./wrong.ts";
 
 const PATH = "/site/current";
 const BEFORE = site("one");
-/** 0.6.12 gives a download up 120 s after its last block. */
+/** Must exceed the 120 s after its last block at which 0.6.12 abandons a download. */
 const STOP_DEADLINE = "170s";
-/** Several gossip rounds: 0.6.12 compares our new digest meanwhile, and then ignores it for five minutes. */
+/**
+ * Long enough for several gossip rounds, in which 0.6.12 compares our new digest. It then ignores that digest for five
+ * minutes.
+ */
 const RECONCILE_MS = 3_000;
 
 async function downloadAt(
@@ -24,7 +30,9 @@ async function downloadAt(
   return page[PATH];
 }
 
-/** Server 1 holds the version in its check, and sends it so slowly that server 2 is in the middle of its download. */
+/**
+ * Stops a release while server 1 holds it in its check hook and serves it so slowly that server 2 is still downloading.
+ */
 async function stopsRelease(scene: Scene): Promise<void> {
   await scene.startWith(PATH, BEFORE);
   const settings = `${scene.configOf(1)}/server.yaml`;
@@ -60,7 +68,10 @@ async function reload(scene: Scene, node: number): Promise<void> {
   await scene.until(`server ${node} reloads`, () => (reloads() > before ? null : "not yet"));
 }
 
-/** Server 2 gets the blocks of the superseded version from its client after all. */
+/**
+ * Lets server 2 finish downloading a superseded version from its client, and checks that it then gets the newer
+ * version.
+ */
 async function finishesSuperseded(scene: Scene): Promise<void> {
   await scene.startWith(PATH, BEFORE);
   const slow = await RawClient.connect(scene, 2);
@@ -81,7 +92,7 @@ async function finishesSuperseded(scene: Scene): Promise<void> {
 export const STOPS: readonly Row[] = [
   {
     id: "release-stop-in-download",
-    title: "a release is stopped while the second kind downloads it, and later uploads arrive",
+    title: "release stop succeeds while --other-server is downloading, and later uploads still arrive",
     cluster: "so",
     needs: [...client("release stop"), { role: "server", feature: "hooks" }],
     run: stopsRelease,
@@ -89,7 +100,7 @@ export const STOPS: readonly Row[] = [
   },
   {
     id: "superseded-in-download",
-    title: "the second kind finishes a superseded version, and then gets the newer one",
+    title: "--other-server finishes a superseded version and then fetches the newer one",
     cluster: "so",
     needs: [{ role: "server", feature: "cancellation of downloads" }],
     run: finishesSuperseded,

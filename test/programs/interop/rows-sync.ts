@@ -1,4 +1,7 @@
-/** What `sync` and the old `upload` do besides one upload: several sources, several clusters, keys, and when it is enough. */
+/**
+ * Interop rows for the options of `sync` and of the legacy `upload` command: several sources, several clusters, key
+ * selection, and early success.
+ */
 import { readdirSync, renameSync } from "node:fs";
 import { isDeepStrictEqual } from "node:util";
 import { resultOf, rowsOf } from "../../rig/rig.ts";
@@ -18,7 +21,7 @@ const SHORT = ["-t", "6s"];
 const strangers = (what: string, node: number, says: RegExp) =>
   configured(what, (scene) => (scene.setup(node).masterKeys = [scene.stranger]), says);
 
-/** `ciruela upload -d DIR HOST:/PATH...` to both servers. */
+/** Runs `ciruela upload -d DIR HOST:/PATH...` against both servers. */
 async function oldUpload(
   scene: Scene,
   options: readonly string[],
@@ -49,7 +52,7 @@ function old(
         await scene.haveAll(PATH, V2);
       }
       await oldUpload(scene, options, end);
-      // Any trouble ends it with 1; only the conflict is forgiven by -x.
+      // Any error gives status 1, but `-x` forgives only a conflict. Success with `-x` therefore confirms the cause.
       if (end === 1) await oldUpload(scene, [...options, "-x"], 0);
       await scene.haveAll(PATH, wins ? V1 : V2);
       await scene.at("ended");
@@ -59,7 +62,7 @@ function old(
   };
 }
 
-/** The client ends with 1; ours says why, and sends nothing. */
+/** Expects the client to exit with status 1. Our client must also explain the error and send nothing. */
 async function isUnusable(scene: Scene, words: readonly string[], says: string): Promise<void> {
   const ended = await scene.client("sync", words, scene.hosts(1)).ended;
   scene.ends(ended, 1);
@@ -68,7 +71,7 @@ async function isUnusable(scene: Scene, words: readonly string[], says: string):
   same("its stdout, and the images", [ended.stdout, readdirSync(scene.rootOf(1))], ["", []]);
 }
 
-/** Eight directories to two clusters, of which one is dead: server 3 is gone, and 4 hangs. */
+/** Uploads eight directories to two clusters, one of which is dead: server 3 is down and server 4 is suspended. */
 async function besideDeadCluster(scene: Scene): Promise<void> {
   scene.setupAll((setup, node) => (setup.peers = node < 3 ? [1, 2] : [3, 4]));
   await scene.startAll([1, 2, 4]);
@@ -111,7 +114,7 @@ async function besideDeadCluster(scene: Scene): Promise<void> {
 export const SYNCS: readonly Row[] = [
   {
     id: "sync-several-sources",
-    title: "an append, a weak append and a replace in one call",
+    title: "sync runs an append, a weak append and a replace in one call",
     cluster: "so",
     async run(scene) {
       await scene.startAll();
@@ -135,7 +138,7 @@ export const SYNCS: readonly Row[] = [
   },
   {
     id: "sync-multiple",
-    title: "entry points of both kinds as one cluster",
+    title: "sync -m treats entry points of both implementations as one cluster",
     cluster: "sos",
     async run(scene) {
       await scene.startAll();
@@ -148,7 +151,7 @@ export const SYNCS: readonly Row[] = [
   },
   {
     id: "sync-two-clusters",
-    title: "two clusters, one of each kind, in one call",
+    title: "sync uploads to one cluster of each implementation in one call",
     cluster: "ssoo",
     async run(scene) {
       scene.setupAll((setup, node) => (setup.peers = node < 3 ? [1, 2] : [3, 4]));
@@ -165,15 +168,15 @@ export const SYNCS: readonly Row[] = [
   },
   {
     id: "sync-dead-cluster",
-    title: "of two clusters the one that lives gets all, and objects tell which server did what",
+    title: "sync completes on the live cluster when another is dead, and reports each server in JSON",
     cluster: "soso",
     needs: client("--json"),
     run: besideDeadCluster,
-    plant: strangers("the living cluster has another key, too", 2, /the uploads|the result/),
+    plant: strangers("a server of the live cluster has a different key", 2, /the uploads|the result/),
   },
   {
     id: "sync-unconfigured-neighbour",
-    title: "a server without the directory is no error, and does not get it",
+    title: "sync skips a server that does not have the base directory",
     cluster: "sos",
     async run(scene) {
       scene.setup(2).directories = { other: {} };
@@ -190,7 +193,7 @@ export const SYNCS: readonly Row[] = [
   },
   {
     id: "sync-early-enough",
-    title: "after the early timeout a part of the servers is enough",
+    title: "sync succeeds with a fraction of the servers after the early timeout",
     cluster: "sos",
     async run(scene) {
       await scene.startAll();
@@ -209,7 +212,7 @@ export const SYNCS: readonly Row[] = [
   },
   {
     id: "sync-deadline",
-    title: "at the deadline an upload that not all have has failed",
+    title: "sync fails at the deadline if a server is still missing the image",
     cluster: "so",
     async run(scene) {
       await scene.startAll();
@@ -225,14 +228,14 @@ export const SYNCS: readonly Row[] = [
     },
     plant: {
       at: "one is down",
-      what: "it comes back",
+      what: "the stopped server restarts",
       act: (scene) => scene.start(2),
       says: /the client ended with 0/,
     },
   },
   {
     id: "sync-levels",
-    title: "a directory of two levels",
+    title: "sync uploads to a base directory with two levels",
     cluster: "so",
     async run(scene) {
       scene.setupAll((setup) => (setup.directories = { site: { levels: 2 } }));
@@ -250,7 +253,7 @@ export const SYNCS: readonly Row[] = [
   },
   {
     id: "sync-append-only",
-    title: "an append-only directory takes appends",
+    title: "an append-only directory accepts appends",
     cluster: "so",
     async run(scene) {
       scene.setupAll((setup) => (setup.directories = { site: { appendOnly: true } }));
@@ -265,7 +268,7 @@ export const SYNCS: readonly Row[] = [
   },
   {
     id: "key-named",
-    title: "a key of upload-keys may write, without being in master.key",
+    title: "a key in upload-keys can upload without being in master.key",
     cluster: "so",
     async run(scene) {
       const writer = scene.newKey("writer");
@@ -285,7 +288,7 @@ export const SYNCS: readonly Row[] = [
   },
   {
     id: "key-from-variable",
-    title: "the text of a key in a variable that -k names",
+    title: "sync reads a key from the environment variable that -k names",
     cluster: "so",
     async run(scene) {
       await scene.startAll();
@@ -298,7 +301,7 @@ export const SYNCS: readonly Row[] = [
   },
   {
     id: "key-by-default",
-    title: "without -i and -k the key of CIRUELA_KEY",
+    title: "sync uses CIRUELA_KEY when neither -i nor -k is given",
     cluster: "so",
     async run(scene) {
       await scene.startAll();
@@ -311,7 +314,7 @@ export const SYNCS: readonly Row[] = [
   },
   {
     id: "key-two",
-    title: "of two keys that sign, one that may write is enough",
+    title: "an upload signed by two keys succeeds if one of them is authorised",
     cluster: "so",
     async run(scene) {
       await scene.startAll();
@@ -327,7 +330,7 @@ export const SYNCS: readonly Row[] = [
   },
   {
     id: "key-missing",
-    title: "a key file that is not there ends the client with 2, before anything is sent",
+    title: "sync exits with status 2 and sends nothing when the key file is missing",
     cluster: "s",
     async run(scene) {
       await scene.startAll();
@@ -338,14 +341,14 @@ export const SYNCS: readonly Row[] = [
     },
     plant: {
       at: "asked",
-      what: "the file is there",
+      what: "the key file exists",
       act: (scene) => void scene.newKey("no-such-key"),
       says: /the client ended with 3/,
     },
   },
   {
     id: "source-missing",
-    title: "a source that is not there ends the client with 1",
+    title: "sync exits with status 1 when the source is missing",
     cluster: "s",
     async run(scene) {
       await scene.startAll();
@@ -356,14 +359,14 @@ export const SYNCS: readonly Row[] = [
     },
     plant: {
       at: "scanned",
-      what: "it is there",
+      what: "the source exists",
       act: (scene) => renameSync(scene.path("source-1"), scene.path("source-1-gone")),
       says: /the client ended with 0/,
     },
   },
   {
     id: "destination-wrong",
-    title: "the root as a destination ends the client with 1, and the server lives",
+    title: "sync exits with status 1 for an invalid destination, and the servers keep running",
     cluster: "so",
     async run(scene) {
       await scene.startAll();
@@ -379,13 +382,20 @@ export const SYNCS: readonly Row[] = [
     },
     plant: killed("refused", 2),
   },
-  old("upload-new", "the old command appends", [], false, 0, true),
-  old("upload-replace", "the old command replaces when it is told to", ["--replace"], true, 0, true),
-  old("upload-conflict", "the old command ends with 1 where another image is", [], true, 1, false),
-  old("upload-no-fail-on-conflict", "with -x that is no error, and changes nothing", ["-x"], true, 0, false),
+  old("upload-new", "upload appends by default", [], false, 0, true),
+  old("upload-replace", "upload replaces with --replace", ["--replace"], true, 0, true),
+  old("upload-conflict", "upload exits with status 1 when a different image exists", [], true, 1, false),
+  old(
+    "upload-no-fail-on-conflict",
+    "upload -x succeeds without changes when a different image exists",
+    ["-x"],
+    true,
+    0,
+    false,
+  ),
   {
     id: "client-version",
-    title: "--version and --help end with 0",
+    title: "--version and --help exit with status 0",
     cluster: "s",
     async run(scene) {
       await scene.at("begun");
@@ -396,6 +406,6 @@ export const SYNCS: readonly Row[] = [
         holds(`${word} says something`, `${ended.stdout}${ended.stderr}`.trim() !== "");
       }
     },
-    plant: otherwise("begun", "it is asked for an option that is none", /the client ended with/),
+    plant: otherwise("begun", "an unknown option is passed", /the client ended with/),
   },
 ];

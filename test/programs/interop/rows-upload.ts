@@ -1,4 +1,6 @@
-/** Uploads of every mode, to either kind of server, and what they leave on every disk. */
+/**
+ * Interop rows for each upload mode through either implementation, with a check of the result on every server's disk.
+ */
 import { statSync } from "node:fs";
 import { readState, stateFile } from "./disk.ts";
 import {
@@ -22,7 +24,7 @@ const V1 = site("one");
 const V2 = site("two");
 const PATH = "/site/current";
 
-/** One upload to a server, which gives it to the others. */
+/** Builds a row that uploads to one server and expects the image to be replicated to the others. */
 function spread(
   id: string,
   title: string,
@@ -80,7 +82,7 @@ const conditional = (id: string, title: string, entry: number, plant: Row["plant
 export const UPLOADS: readonly Row[] = [
   spread(
     "append-to-server",
-    "append to the first kind, which gives it to the second",
+    "an append to --server is replicated to --other-server",
     "so",
     1,
     V1,
@@ -88,7 +90,7 @@ export const UPLOADS: readonly Row[] = [
   ),
   spread(
     "append-to-other",
-    "append to the second kind, which gives it to the first",
+    "an append to --other-server is replicated to --server",
     "so",
     2,
     V1,
@@ -96,7 +98,7 @@ export const UPLOADS: readonly Row[] = [
   ),
   spread(
     "append-odd-names",
-    "names, links, empty folders and programs are what they were",
+    "unusual names, symlinks, empty directories and executables survive an append to --server",
     "so",
     1,
     ODD,
@@ -104,7 +106,7 @@ export const UPLOADS: readonly Row[] = [
   ),
   spread(
     "append-odd-names-to-other",
-    "the same to the second kind",
+    "unusual names, symlinks, empty directories and executables survive an append to --other-server",
     "so",
     2,
     ODD,
@@ -112,16 +114,23 @@ export const UPLOADS: readonly Row[] = [
   ),
   spread(
     "append-sizes",
-    "files of no byte, of whole blocks, and of one more and less",
+    "empty files and file sizes around block boundaries are replicated",
     "so",
     1,
     SIZES,
     removed("spread", 2, PATH, "/of-0"),
   ),
-  spread("append-many-files", "two thousand files", "os", 1, MANY, indexCut("spread", 2, PATH)),
+  spread(
+    "append-many-files",
+    "an image with two thousand files is replicated",
+    "os",
+    1,
+    MANY,
+    indexCut("spread", 2, PATH),
+  ),
   spread(
     "append-large",
-    "more blocks than one chunk of every slice, to the first kind",
+    "an image that fills every slice of the progress mask is replicated from --server",
     "so",
     1,
     LARGE,
@@ -129,7 +138,7 @@ export const UPLOADS: readonly Row[] = [
   ),
   spread(
     "append-large-to-other",
-    "the same to the second kind",
+    "an image that fills every slice of the progress mask is replicated from --other-server",
     "so",
     2,
     LARGE,
@@ -137,7 +146,7 @@ export const UPLOADS: readonly Row[] = [
   ),
   spread(
     "spread-to-five",
-    "five servers of both kinds, of which the client is told one",
+    "an upload to one entry point reaches five servers of both implementations",
     "sosos",
     2,
     V1,
@@ -145,43 +154,49 @@ export const UPLOADS: readonly Row[] = [
   ),
   replaced(
     "replace-to-server",
-    "a replace through the first kind",
+    "a replace through --server reaches both servers",
     2,
     1,
     signatureBroken("replaced", 2, PATH),
   ),
-  replaced("replace-to-other", "a replace through the second kind", 1, 2, added("replaced", 1, PATH)),
+  replaced(
+    "replace-to-other",
+    "a replace through --other-server reaches both servers",
+    1,
+    2,
+    added("replaced", 1, PATH),
+  ),
   conditional(
     "replace-if-server",
-    "a conditional replace whose condition holds, through the first kind",
+    "a conditional replace through --server succeeds when its condition holds",
     1,
     flipped("ended", 2, PATH, "/run"),
     true,
   ),
   conditional(
     "replace-if-other",
-    "the same through the second kind",
+    "a conditional replace through --other-server succeeds when its condition holds",
     2,
     flipped("ended", 1, PATH, "/run"),
     true,
   ),
   conditional(
     "replace-unless-server",
-    "a conditional replace whose condition does not hold changes nothing",
+    "a conditional replace through --server changes nothing when its condition fails",
     1,
     flipped("ended", 1, PATH, "/index.html"),
     false,
   ),
   conditional(
     "replace-unless-other",
-    "the same through the second kind",
+    "a conditional replace through --other-server changes nothing when its condition fails",
     2,
     flipped("ended", 2, PATH, "/index.html"),
     false,
   ),
   {
     id: "append-again",
-    title: "the same image once more is taken, and its state has the newer signature too",
+    title: "appending the same image again adds the newer signature to its state",
     cluster: "so",
     async run(scene) {
       await scene.startWith(PATH, V1);
@@ -200,7 +215,7 @@ export const UPLOADS: readonly Row[] = [
     },
     plant: {
       at: "there",
-      what: "the server is not to take the key any more",
+      what: "the server no longer accepts the key",
       act(scene) {
         scene.setup(2).masterKeys = [scene.stranger];
         scene.writeConfig(2);
@@ -210,7 +225,7 @@ export const UPLOADS: readonly Row[] = [
   },
   {
     id: "append-weak-new",
-    title: "a weak append where nothing is appends",
+    title: "a weak append creates a path that does not exist",
     cluster: "os",
     async run(scene) {
       await scene.startAll();
@@ -222,7 +237,7 @@ export const UPLOADS: readonly Row[] = [
   },
   {
     id: "append-weak-conflict",
-    title: "a weak append over another image is no error, and changes nothing",
+    title: "a weak append over a different image succeeds and changes nothing",
     cluster: "so",
     async run(scene) {
       await scene.startWith(PATH, V1);
@@ -239,25 +254,25 @@ export const UPLOADS: readonly Row[] = [
   },
   {
     id: "hard-links-replace",
-    title: "files that a replace leaves as they are keep their inodes on either kind",
+    title: "unchanged files keep their inodes across a replace on both implementations",
     cluster: "so",
     async run(scene) {
       await scene.startWith(PATH, V1);
       await scene.at("there");
       await keepsInode(scene, "replace", PATH);
     },
-    plant: { ...flipped("there", 2, PATH, "/data/same"), says: /inodes of what has not changed/ },
+    plant: { ...flipped("there", 2, PATH, "/data/same"), says: /inodes of unchanged files/ },
   },
   {
     id: "hard-links-append",
-    title: "files that an append has in common with a neighbour are links to them on either kind",
+    title: "an append hard-links files shared with a sibling image on both implementations",
     cluster: "so",
     async run(scene) {
       await scene.startWith(PATH, V1);
       await scene.at("there");
       await keepsInode(scene, "append", "/site/next");
     },
-    plant: { ...flipped("there", 1, PATH, "/data/same"), says: /inodes of what has not changed/ },
+    plant: { ...flipped("there", 1, PATH, "/data/same"), says: /inodes of unchanged files/ },
   },
 ];
 
@@ -267,7 +282,7 @@ async function keepsInode(scene: Scene, mode: "append" | "replace", path: string
   await scene.upload(mode, V2, path, scene.hosts(1));
   await scene.haveAll(path, V2);
   same(
-    "inodes of what has not changed",
+    "inodes of unchanged files",
     scene.all.map((node) => inode(node, path)),
     before,
   );

@@ -1,4 +1,7 @@
-/** Frames, answers and notices of 0.6.12, as either kind gives them to a connection that is made by hand. */
+/**
+ * Interop rows for the WebSocket protocol of 0.6.12: the frames, responses and notifications that both implementations
+ * send to a raw client.
+ */
 import { writeFileSync } from "node:fs";
 import { request } from "node:http";
 import { asHex, asMap, bytesOf, encode, map } from "../../rig/speaker/cbor.ts";
@@ -17,7 +20,7 @@ const PATH = "/site/current";
 const [V1, V2] = [site("one"), site("two")];
 const FILE = "/data/own";
 
-/** Each server, alone, has an image; a connection by hand asks it. */
+/** Builds a row in which each isolated server has one image, and a raw client sends it requests. */
 function asks(
   id: string,
   title: string,
@@ -84,7 +87,7 @@ const blockOf = (file: string) =>
 export const WIRES: readonly Row[] = [
   asks(
     "wire-handshake",
-    "101 with the key of RFC 6455, and neither subprotocol nor extension",
+    "the handshake returns 101 with the RFC 6455 accept key, and no subprotocol or extension",
     async (scene, _, node) => {
       const key = scene.planted ? { "Sec-WebSocket-Key": "AAAAAAAAAAAAAAAAAAAAAA==" } : KEY;
       const good = await upgrade(scene, node, {
@@ -110,22 +113,18 @@ export const WIRES: readonly Row[] = [
   ),
   asks(
     "wire-ping",
-    "a ping is answered with its bytes",
+    "a pong echoes the payload of the ping",
     async (scene, client) => {
       client.socket.ping("are you there");
       await scene.until("the pong comes", () =>
         client.pongs.includes(scene.planted ? "nobody" : "are you there") ? null : client.pongs.join(),
       );
     },
-    otherwise(
-      "there",
-      "other bytes are waited for, as a server would send that mixes them up",
-      /the pong comes/,
-    ),
+    otherwise("there", "the row expects a different payload", /the pong comes/),
   ),
   asks(
     "wire-noise",
-    "text, unknown messages and bytes that are no CBOR get no answer, and the connection lives",
+    "text frames, unknown messages and invalid CBOR are ignored without closing the connection",
     async (scene, client, node) => {
       client.socket.send("a text frame");
       client.socket.send(Buffer.from("ff00ff", "hex"));
@@ -139,7 +138,7 @@ export const WIRES: readonly Row[] = [
   ),
   asks(
     "wire-get-index",
-    "GetIndex gives the bytes of the index, and an error for what is not there",
+    "GetIndex returns the index, or an error for an unknown image",
     async (_, client) => {
       const { id, index } = imageOf(V1);
       const found = await client.get("GetIndex", { id: bytesOf(id), hint: PATH });
@@ -164,7 +163,7 @@ export const WIRES: readonly Row[] = [
   ),
   asks(
     "wire-get-index-at",
-    "GetIndexAt gives the index of what is committed, and null where nothing is",
+    "GetIndexAt returns the committed index, or null for an empty path",
     async (_, client) => {
       const found = await client.get("GetIndexAt", { path: PATH });
       same("the hash of the index", hash(found.get("data") as Buffer), hash(imageOf(V1).index));
@@ -183,7 +182,7 @@ export const WIRES: readonly Row[] = [
   ),
   asks(
     "wire-get-block",
-    "GetBlock gives the bytes that its hint means, and an error without a hint",
+    "GetBlock returns the block at its hint, or an error without a hint",
     async (_, client) => {
       const [digest, { file, offset, bytes }] = blockOf(FILE);
       const found = await client.get("GetBlock", { hash: bytesOf(digest), hint: [PATH, file, offset] });
@@ -198,7 +197,7 @@ export const WIRES: readonly Row[] = [
   ),
   asks(
     "wire-get-block-elsewhere",
-    "GetBlock gives nothing outside of an image",
+    "GetBlock rejects a hint that points outside the image",
     async (scene, client) => {
       const [digest] = blockOf(FILE);
       const file = scene.planted ? FILE : "/../../../config/master.key";
@@ -208,15 +207,15 @@ export const WIRES: readonly Row[] = [
         "error",
       );
     },
-    otherwise("there", "the path leads nowhere else", /an escape: expected "error", found "response"/),
+    otherwise("there", "the hint stays inside the image", /an escape: expected "error", found "response"/),
     servers("hints that are held against the index"),
   ),
   asks(
     "wire-get-base-dir",
-    "GetBaseDir gives the listing whose hash is that of the state files",
+    "GetBaseDir returns a listing whose digest matches the state files",
     async (scene, client, node) => {
       const found = await client.get("GetBaseDir", { path: "/site" });
-      same("its members", [...found.keys()], ["config_hash", "keep_list_hash", "dirs"]);
+      same("the response fields", [...found.keys()], ["config_hash", "keep_list_hash", "dirs"]);
       same(
         "lengths of its hashes",
         [asHex(found.get("config_hash")).length, asHex(found.get("keep_list_hash")).length],
@@ -235,7 +234,7 @@ export const WIRES: readonly Row[] = [
   ),
   asks(
     "wire-received-present",
-    "a client that uploads the image that is there already hears ReceivedImage, before the answer or after it",
+    "uploading an image that the server already has triggers ReceivedImage, before or after the response",
     async (scene, client, node) => {
       await client.append({ path: PATH, content: V1 });
       await scene.until("a notice comes", () => (client.notices.length > 0 ? null : "there is none"));
@@ -249,13 +248,19 @@ export const WIRES: readonly Row[] = [
         fields.get("hostname"),
         fields.get("forwarded"),
       ];
-      same("what it says", told, [imageOf(V1).id, PATH, String(node).padStart(32, "0"), `n${node}`, false]);
+      same("the notification fields", told, [
+        imageOf(V1).id,
+        PATH,
+        String(node).padStart(32, "0"),
+        `n${node}`,
+        false,
+      ]);
     },
     replaced(2, /upload: expected null, found "already_exists"/),
   ),
   {
     id: "wire-received-forwarded",
-    title: "a client that watches one server hears of the other by its machine id and its name in peers.txt",
+    title: "a server forwards a peer's receipt with that peer's machine ID and name from peers.txt",
     cluster: "so",
     async run(scene) {
       await scene.startAll();
@@ -283,25 +288,25 @@ export const WIRES: readonly Row[] = [
   },
   {
     id: "wire-block-poisoned",
-    title: "a block of other bytes is asked for again, and never written",
+    title: "a corrupt block is requested again and never written",
     cluster: "so",
     async run(scene) {
       scene.apart();
       await scene.startAll();
       for (const node of scene.all) {
         const client = await RawClient.connect(scene, node);
-        let left = 1; // of three lies at once ours would rest for half a minute
+        let left = 1; // Corrupt only one block, because three at once would make our server back off for 30 s.
         await scene.at("started");
         client.spoil = () => (left-- > 0 || scene.planted ? Buffer.from("poison") : null);
         await client.append({ path: PATH, content: V1 });
         await scene.haveAll(PATH, V1, [node]);
       }
     },
-    plant: otherwise("started", "all that is sent is poisoned", /server 1 has .*ENOENT/),
+    plant: otherwise("started", "every block is corrupt", /server 1 has .*ENOENT/),
   },
   {
     id: "wire-index-poisoned",
-    title: "an index that is not of the image that was signed is not taken",
+    title: "an index that does not match the signed image ID is rejected",
     cluster: "so",
     needs: servers("a check of indexes against the image id"),
     async run(scene) {
@@ -319,6 +324,6 @@ export const WIRES: readonly Row[] = [
         holds(`server ${node} has taken nothing`, scene.lacks(node, PATH, V1) !== null);
       }
     },
-    plant: otherwise("started", "it is the right one", /server 1 has taken nothing/),
+    plant: otherwise("started", "the index is correct", /server 1 has taken nothing/),
   },
 ];

@@ -1,4 +1,4 @@
-/** The table; the rows that wait longest come first, beside the others. */
+/** The list of all interop rows (test cases). The slowest come first, so that they run in parallel with the others. */
 import type { Row } from "./row.ts";
 import { BESIDE } from "./rows-beside.ts";
 import { CLEANUPS } from "./rows-cleanup.ts";

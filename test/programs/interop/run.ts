@@ -1,4 +1,4 @@
-/** Rows, some at a time, each in a place of its own: what came out, and why. */
+/** Runs interop rows concurrently, each on its own addresses, and records their outcomes. */
 import { firstRelease } from "./first-release.ts";
 import { withFirst } from "./options.ts";
 import { loopback, namespacePlace } from "../../rig/place.ts";
@@ -9,9 +9,9 @@ import type { Commands } from "./template.ts";
 import { Wrong } from "./wrong.ts";
 
 export type Outcome =
-  /** `firstTry`: why it was red while other rows ran. */
+  /** The row passed. If it needed a retry, `firstTry` is the failure of the first attempt. */
   | { readonly kind: "green"; readonly firstTry?: string }
-  /** `logs` is empty where nothing ran. */
+  /** The row failed. `logs` is empty if no process was started. */
   | { readonly kind: "red"; readonly why: string; readonly logs: string }
   | { readonly kind: "skipped"; readonly why: string };
 export type Result = { readonly row: Row; readonly outcome: Outcome; readonly seconds: number };
@@ -24,17 +24,20 @@ export type RunOptions = {
   readonly jobs: number;
 };
 
-const ROW_MS = 240_000; // those of auto-clean wait for two looks ten seconds apart, on every server
+const ROW_MS = 240_000; // Row timeout. The auto-clean rows wait for two passes, ten seconds apart, on every server.
 const LOG_LINES = 30;
 
 const live = new Set<Scene>();
 
-/** Ends all that runs, with its folders and namespaces. */
+/** Stops all running rows, and deletes their directories and network namespaces. */
 export async function stopAll(): Promise<void> {
   await Promise.all([...live].map((scene) => scene.close()));
 }
 
-/** Null when a row can be run; else the feature that a foreign command does not have. */
+/**
+ * Returns the reason why a row must be skipped, such as a feature that an external command does not have, or null if it
+ * can run.
+ */
 export function skipReason(row: Row, commands: Commands): string | null {
   const lacking = (row.needs ?? []).filter(({ role }) => commands[role].foreign && takesPart(row, role));
   if (lacking.length > 0)
@@ -48,9 +51,8 @@ function takesPart(row: Row, role: string): boolean {
 }
 
 /**
- * A row that is red runs once more when the others are done: on a busy machine a deadline may be missed that a quiet one
- * keeps.
- * @param told  each result as it comes
+ * Runs rows concurrently. A failed row is retried alone at the end, because a busy machine can cause missed deadlines.
+ * @param told called with each result as soon as it is final
  */
 export async function runRows(
   rows: readonly Row[],
@@ -117,7 +119,7 @@ async function runRow(row: Row, number: number, options: RunOptions): Promise<Ou
   }
 }
 
-/** A planted fault is found when it has acted and the judge says what it must. */
+/** Under `--plant`, a row passes if its fault was injected and caused the expected failure message. */
 function judgePlant(scene: Scene, plant: Plant, why: string): Outcome {
   if (!scene.planted) return red(scene, `fails before ${plant.what}: ${why}`);
   if (!plant.says.test(why)) return red(scene, `${plant.what}, and the judge says another thing: ${why}`);

@@ -1,6 +1,9 @@
 /**
- * What a row has to itself: a folder, a key, a subnet, its servers and clients by the commands of their roles. It judges
- * nothing but what can be seen from outside: files, exit codes, pages and packets.
+ * The environment of one interop row: a directory, a key, a subnet, and servers and clients that run the commands of
+ * their roles.
+ *
+ * The harness checks only externally visible behaviour (files, exit statuses, status pages and packets), so that it
+ * works with any implementation.
  */
 import { join } from "node:path";
 import { HAND, type Place } from "../../rig/place.ts";
@@ -15,41 +18,43 @@ import { type Commands, clientCommand, fill, type Template } from "./template.ts
 import { type Tree, writeTree } from "./tree.ts";
 import { wrong } from "./wrong.ts";
 
-/** What a server is started with; a row, or its plant, changes it before that. */
+/** A server's configuration. A row or its injected fault may change it before the server starts. */
 export type Setup = {
   role: Program;
   hostname: string;
   machine: string;
-  /** Numbers of servers. */
+  /** The numbers of the servers in this server's peer list. */
   peers: readonly number[];
   directories: Record<string, DirectoryOptions>;
   masterKeys: readonly Key[];
   namedKeys: Record<string, readonly Key[]>;
-  /** At the end of its command. */
+  /** Extra arguments, appended to the server's command. */
   options: readonly string[];
 };
 
 export const POLL_MS = 40;
-export const WAIT_MS = 25_000; // 0.6.12 retries after one and two seconds, and asks for a listing again after a packet
-const PLANTED_WAIT_MS = 6_000; // nothing of ours takes as long where no row says otherwise
+/** 0.6.12 retries after one and two seconds, and requests a listing again only after the next packet. */
+export const WAIT_MS = 25_000;
+/** Shorter timeout once a fault is injected. Our build never needs this long unless a row sets its own timeout. */
+const PLANTED_WAIT_MS = 6_000;
 
-/** Something that goes wrong at a point that a run passes. */
+/** A fault that is injected when a row reaches the checkpoint named `at`. */
 export type Fault = { readonly at: string; readonly act: (scene: Scene) => void | Promise<unknown> };
 
 export type SceneOptions = {
   readonly commands: Commands;
   readonly place: Place;
   readonly cluster: string;
-  /** Its servers have a key of their cluster, and speak in plain, too. */
+  /** If true, the servers run in mixed mode: they have a cluster key but also accept plaintext. */
   readonly mixed: boolean;
-  /** Null: the run is not disturbed. */
+  /** The fault to inject, or null for a normal run. */
   readonly plant: Fault | null;
 };
 
 export class Scene extends Servers {
-  /** That no server has. */
+  /** A key that no server accepts. */
   readonly stranger: Key;
-  /** The plant has acted. */
+  /** True once the fault has been injected. */
   planted = false;
   readonly #options: SceneOptions;
   readonly #setups: Setup[];
@@ -79,7 +84,7 @@ export class Scene extends Servers {
   get all(): readonly number[] {
     return this.#setups.map((_, at) => at + 1);
   }
-  /** An address from which the suite speaks by itself; a row lists it as a peer by this number. */
+  /** Returns the host number of a scripted peer, which a row can add to the servers' peer lists. */
   hand(at = 0): number {
     return HAND + at;
   }
@@ -92,26 +97,26 @@ export class Scene extends Servers {
   setupAll(change: (setup: Setup, node: number) => void): void {
     this.#setups.forEach((setup, at) => change(setup, at + 1));
   }
-  /** No server knows of another. */
+  /** Empties every peer list, so that the servers are isolated from each other. */
   apart(): void {
     this.setupAll((setup) => (setup.peers = []));
   }
   override rootOf(node: number, key = "site"): string {
     return this.path(`server-${node}`, "images", key);
   }
-  /** Where an image is. */
+  /** Returns the directory in which a server stores the image at `path`. */
   folderOf(node: number, path: string): string {
     const [key = "", ...rest] = path.split("/").slice(1);
     return join(this.rootOf(node, key), ...rest);
   }
 
-  /** A source directory with a tree in it. */
+  /** Writes a tree to a new source directory and returns its path. */
   source(content: Tree): string {
     this.#trees += 1;
     return writeTree(this.path(`source-${this.#trees}`), content);
   }
 
-  /** A point that the run passes; where the plant of the row belongs, it acts. */
+  /** Marks a named checkpoint in a row, and injects the fault if it is scheduled for this checkpoint. */
   async at(point: string): Promise<void> {
     const { plant } = this.#options;
     if (plant === null || plant.at !== point || this.planted) return;
@@ -119,7 +124,7 @@ export class Scene extends Servers {
     await plant.act(this);
   }
 
-  /** Writes what a server is configured with. */
+  /** Writes a server's configuration files. */
   writeConfig(node: number): void {
     const { directories, masterKeys, namedKeys, peers } = this.setup(node);
     const linesOf = (keys: readonly Key[]): readonly string[] => keys.map(({ publicLine }) => publicLine);
@@ -129,7 +134,7 @@ export class Scene extends Servers {
     if (this.#options.mixed) closeServer(this.configOf(node), undefined, "mixed");
   }
 
-  /** Starts a server by the command of its role, and waits until it answers. */
+  /** Starts a server with the command of its role, and waits until it responds. */
   async start(node: number): Promise<void> {
     const { role, hostname, machine, options } = this.setup(node);
     this.writeConfig(node);
@@ -146,13 +151,13 @@ export class Scene extends Servers {
     await this.run(node, [...words, ...options], { cwd: this.folder, group: true });
   }
 
-  /** All of them, or those that are named. */
+  /** Starts the given servers, or all servers by default. */
   async startAll(nodes: readonly number[] = this.all): Promise<void> {
     await this.at("configured");
     await Promise.all(nodes.map((node) => this.start(node)));
   }
 
-  /** All of them, which have an image that was appended through one. */
+  /** Starts all servers, appends an image through `entry`, and waits until every server has it. */
   async startWith(path: string, content: Tree, entry = 1): Promise<void> {
     await this.startAll();
     await this.upload("append", content, path, this.hosts(entry));
@@ -163,7 +168,7 @@ export class Scene extends Servers {
     return this.started.includes(node) ? super.stop(node, signal) : null;
   }
 
-  /** A client by the command of its role. */
+  /** Starts a client with the command of its role. */
   client(
     command: string,
     options: readonly string[],
@@ -183,7 +188,7 @@ export class Scene extends Servers {
       port: this.port,
       dir: this.folder,
     });
-    // Keys and editors of the person who runs the suite are not for the client.
+    // Hide the developer's own key and editor settings from the client.
     const nothing = {
       CIRUELA_KEY: undefined,
       CIRUELA_EDITOR: undefined,
@@ -197,7 +202,7 @@ export class Scene extends Servers {
     return running;
   }
 
-  /** `sync` of one source; says how it ended. */
+  /** Runs `sync` for one source, and returns its exit status and output. */
   sync(
     mode: "append" | "append-weak" | "replace",
     content: Tree,
@@ -214,7 +219,7 @@ export class Scene extends Servers {
     return this.client("sync", [...several, ...upload, ...(more.options ?? [])], hosts, more).ended;
   }
 
-  /** The same, which has to succeed. */
+  /** Like `sync`, but fails the row unless the client exits with status 0. */
   async upload(...args: Parameters<Scene["sync"]>): Promise<void> {
     this.ends(await this.sync(...args), 0);
   }
@@ -224,7 +229,9 @@ export class Scene extends Servers {
       wrong(`the client ended with ${status}, not with ${expected}: ${stderr.trim().slice(-600)}`);
   }
 
-  /** Waits until nothing is the matter any more: a sentence says what still is. */
+  /**
+   * Polls until `matter` returns null. Any other result describes the unmet condition, and is reported on a timeout.
+   */
   async until(
     what: string,
     matter: () => string | null | Promise<string | null>,
@@ -241,7 +248,7 @@ export class Scene extends Servers {
     }
   }
 
-  /** Waits until these servers have the tree at the path, with state and index. */
+  /** Waits until these servers have the tree at `path`, with its state file and index. */
   async haveAll(
     path: string,
     content: Tree,
@@ -258,18 +265,18 @@ export class Scene extends Servers {
     return lacks(this.dbOf(node), this.folderOf(node, path), path, content, keys);
   }
 
-  /** Payload bytes that a server of ours has moved, by its status page. */
+  /** Reads from the status page how many payload bytes a server has fetched or served. Only our build reports this. */
   async bytesOf(node: number, what: "fetched" | "served"): Promise<number> {
     const { transfer } = (await this.page(node)) as { transfer: Record<string, { bytes: number }> };
     return transfer[what]?.bytes ?? Number.NaN;
   }
 
-  /** Ends when the row does, whatever it is. */
+  /** Registers a cleanup function that runs when the row finishes, whatever its outcome. */
   onClose(act: () => void): void {
     this.#closing.push(act);
   }
 
-  /** Whether the command of a role was given by an option. */
+  /** Returns true if an external command, not our build, plays this role. */
   isForeign(program: Program): boolean {
     return this.#commandOf(program).foreign;
   }
@@ -278,7 +285,7 @@ export class Scene extends Servers {
     return this.#options.commands[program] ?? wrong(`there is no command of ${program}`);
   }
 
-  /** The ends of all logs, for the person who looks for the reason. */
+  /** Returns the last lines of every client and server log, for diagnosing a failure. */
   tails(lines: number): string {
     const clients = [...this.#clients].map(
       ([client, name]) => `${name}, status ${client.end()}:\n${client.log()}`,
@@ -313,7 +320,7 @@ export class Scene extends Servers {
   }
 }
 
-/** The uploads in the result of our client with `--json`. */
+/** Returns the uploads from the `--json` result of our client. */
 export function uploadsOf(ended: Ended) {
   type Texts = Record<"cluster" | "path" | "reason", string> & Record<"accepted" | "received", string[]>;
   return resultOf(ended)["uploads"] as readonly (Texts & { ok: boolean })[];

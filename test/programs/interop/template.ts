@@ -1,9 +1,12 @@
-/** Commands as their users write them: words, quotes around spaces, and places in braces that are filled for each run. */
+/**
+ * Parses and expands the command templates of `--server` and `--client`: shell-like words with `{placeholders}` that
+ * are filled in for each run.
+ */
 import type { Program, Role } from "./role.ts";
 
 export type Template = {
   readonly words: readonly string[];
-  /** Given by an option: features that 0.6.12 has not are not expected of it. */
+  /** True for an external command, which is not expected to have features beyond those of 0.6.12. */
   readonly foreign: boolean;
 };
 export type Commands = Readonly<Record<Role, Template> & Partial<Record<Program, Template>>>;
@@ -11,7 +14,7 @@ export type Commands = Readonly<Record<Role, Template> & Partial<Record<Program,
 const SERVER_PLACES = ["config", "db", "dir", "ip", "port", "machine_id", "hostname"];
 const CLIENT_PLACES = ["port", "args", "hosts", "key", "dir"];
 
-/** A sentence when the text is no command. */
+/** Parses a command template. Returns an error message if the text is invalid. */
 export function parseTemplate(role: Role, text: string, foreign = true): Template | string {
   const words = wordsOf(text);
   if (words === null) return `a quote is not closed in ${text}`;
@@ -30,7 +33,7 @@ export function parseTemplate(role: Role, text: string, foreign = true): Templat
 const WORD = /(?:"(?:[^"\\]|\\.)*"|'[^']*'|\\.|[^\s"'\\])+/g;
 const PIECE = /"((?:[^"\\]|\\.)*)"|'([^']*)'|\\(.)|([^\s"'\\]+)/g;
 
-/** As a shell splits them, without anything that a shell would expand; null when a quote is not closed. */
+/** Splits text into words like a shell, but without any expansion. Returns null if a quote is not closed. */
 function wordsOf(text: string): readonly string[] | null {
   if (text.replace(WORD, "").trim() !== "") return null;
   return Array.from(text.matchAll(WORD), ([word]) =>
@@ -41,7 +44,7 @@ function wordsOf(text: string): readonly string[] | null {
   );
 }
 
-/** A word that is only a place becomes as many words as there are values. */
+/** Substitutes the placeholders. A word that consists only of a list placeholder expands to one word per value. */
 export function fill(
   words: readonly string[],
   values: Readonly<Record<string, string | readonly string[]>>,
@@ -59,13 +62,13 @@ export function fill(
   });
 }
 
-/** What the client is asked: the places that its template leaves out go to the end. */
+/** The values for one client invocation. `{args}` and `{hosts}` are appended if the template omits them. */
 export type ClientWords = {
-  /** `sync` and the like, first. */
+  /** The subcommand, such as `sync`. */
   readonly command: string;
   readonly options: readonly string[];
   readonly hosts: readonly string[];
-  /** File of the private key; null: the options, or the environment, name one. */
+  /** The private key file, or null if the options or the environment supply the key. */
   readonly key: string | null;
   readonly port: number;
   readonly dir: string;

@@ -1,4 +1,4 @@
-/** Directories as data, written to a disk, read back, and judged entry by entry. */
+/** In-memory directory trees for tests, which can be written to disk and compared with a directory entry by entry. */
 import { createHash } from "node:crypto";
 import {
   chmodSync,
@@ -17,7 +17,7 @@ export type Entry =
   | { readonly kind: "file"; readonly bytes: Buffer; readonly exec: boolean }
   | { readonly kind: "directory" }
   | { readonly kind: "link"; readonly target: string };
-/** By path from the root, `/a/b`; directories in between may be left out. */
+/** Maps absolute paths such as `/a/b` to entries. Intermediate directories may be omitted. */
 export type Tree = ReadonlyMap<string, Entry>;
 
 export type Leaf = string | Buffer | Entry;
@@ -36,7 +36,7 @@ export function tree(entries: Readonly<Record<string, Leaf>>): Tree {
   return out;
 }
 
-/** Bytes that look like nothing else, the same for the same words. */
+/** Returns deterministic pseudo-random bytes, seeded by the string `about`. */
 export function noise(about: string, length: number): Buffer {
   return createHash("shake256", { outputLength: length }).update(about).digest();
 }
@@ -59,12 +59,17 @@ export function writeTree(folder: string, content: Tree): string {
   return folder;
 }
 
-/** Files with bytes have the first second of 1970 in 0.6.12, and the time of the signature in ours; none has the time of writing. */
+/**
+ * Returns true if a server set the file's time explicitly. 0.6.12 uses the first second of 1970 and our server uses the
+ * signature time; neither leaves the time of writing.
+ */
 const hasSetTime = ({ mtimeMs }: Stats): boolean =>
   mtimeMs >= 1_000 && Math.abs(mtimeMs - Math.round(mtimeMs)) < ROUNDED_MS;
-const ROUNDED_MS = 0.001; // of a time that a fault has put back
+const ROUNDED_MS = 0.001; // Tolerance for a time that an injected fault restored.
 
-/** Null when the folder is what a server makes of the tree: content, modes, links, times; else the first difference. */
+/**
+ * Compares a server's directory with a tree by content, modes, links and times. Returns the first difference, or null.
+ */
 export function differs(folder: string, content: Tree): string | null {
   const seen = new Set<string>();
   const walk = (path: string): string | null => {

@@ -1,9 +1,9 @@
-/** What is uploaded: trees with the corners of the index format in them. */
+/** Sample trees for the interop rows, which cover the edge cases of the index format. */
 import { EMPTY, link, noise, program, tree, type Tree } from "./tree.ts";
 
 const BLOCK = 32_768;
 
-/** A small site: a program, a link, a folder, a file of more than one block. */
+/** Returns a small web site with an executable, a symlink, a subdirectory and multi-block files. */
 export function site(version: string): Tree {
   return tree({
     "/index.html": `<p>${version}</p>\n`,
@@ -24,7 +24,7 @@ export const SIZES: Tree = tree(
   ),
 );
 
-/** Names and kinds that scanners, escapes and sort orders stumble over. */
+/** A tree whose names and entry types exercise scanning, escaping and sort order. */
 export const ODD: Tree = tree({
   "/a/deep": "1",
   "/a-b/x": "2",
@@ -51,13 +51,13 @@ export const ODD: Tree = tree({
   "/Z": "capitals first",
 });
 
-/** More than 1,400 blocks: all fifteen slices of a progress mask. */
+/** A tree of more than 1,400 blocks, which fills all fifteen slices of a progress mask. */
 export const LARGE: Tree = tree({
   "/one": noise("large", 1_000 * BLOCK),
   "/two": noise("also large", 450 * BLOCK + 5),
 });
 
-/** Many names, so that an index has many lines. */
+/** A tree with 2,000 files, which produces a long index. */
 export const MANY: Tree = tree(
   Object.fromEntries(
     Array.from({ length: 2_000 }, (_, at) => [`/d${at % 40}/file-${at}`, `content of ${at}\n`]),

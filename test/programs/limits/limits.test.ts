@@ -1,3 +1,4 @@
+/** Tests the extraction of limits from the source code. */
 import { expect, test } from "vitest";
 import { limitsOf, printLimits, readLimits } from "./limits.ts";
 
@@ -9,7 +10,7 @@ test("prints one table row for each limit", () => {
   ]);
 });
 
-test("constants are found with their values, units and reasons, wherever the comment stands", () => {
+test("extracts each limit's value, unit and reason from a doc comment or a trailing comment", () => {
   const text = [
     "/** As many as a",
     " * crowd. And more. */",
@@ -25,7 +26,7 @@ test("constants are found with their values, units and reasons, wherever the com
   ]);
 });
 
-test("the limits that a node is configured with are among them", () => {
+test("finds both the default node limits and the MAX constants in the real source", () => {
   const names = new Set(readLimits().map(({ name }) => name));
   for (const name of ["packetBytesMax", "futureSkewMs", "FRAME_BYTES_MAX", "ENTRIES_MAX", "CONNECTIONS_MAX"])
     expect(names.has(name)).toBe(true);

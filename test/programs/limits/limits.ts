@@ -6,7 +6,7 @@ import { readdirSync, readFileSync } from "node:fs";
 
 export type Limit = {
   readonly name: string;
-  /** As it is written. */
+  /** The value as written in the source code. */
   readonly value: string;
   readonly unit: string;
   readonly reason: string;
@@ -48,7 +48,7 @@ export function limitsOf(file: string, text: string): readonly Limit[] {
   return limits;
 }
 
-/** The text of the doc comment that ends on the line before. */
+/** Returns the text of the doc comment that ends on the line before `at`. */
 function commentAbove(lines: readonly string[], at: number): string {
   const end = at - 1;
   if (!(lines[end] ?? "").endsWith("*/")) return "";

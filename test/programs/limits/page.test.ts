@@ -1,4 +1,4 @@
-/** The values in `docs/reference/limits.md` against the constants of the sources. */
+/** Checks the values in `docs/reference/limits.md` against the constants in the source code. */
 import { expect, test } from "vitest";
 import { DEFAULT_LIMITS } from "../../../kernel/config.ts";
 import {
@@ -16,7 +16,7 @@ import { readLimits } from "./limits.ts";
 const PAGE = "docs/reference/limits.md";
 const MIB = 1024 * 1024;
 
-/** A constant that its file does not export: a product of whole numbers. */
+/** Reads an unexported constant from its source file. The value must be a product of integers. */
 function valueOf(name: string, file: string): number {
   const found = readLimits().find((each) => each.name === name && each.file === file);
   if (found === undefined) throw new Error(`${file} has no ${name}`);
@@ -96,12 +96,12 @@ test.each([
     "Size of `peers.txt`, a key file or a keep list",
     shown(valueOf("FILE_BYTES_MAX", "adapters/config/text-file.ts") / MIB, "MiB"),
   ],
-])("%s: %s: %s", (heading, limit, value) => {
+])('the %s table documents "%s" as %s', (heading, limit, value) => {
   const row = tableBelow(PAGE, heading).find(([name]) => name === limit);
   expect(row?.[1]).toMatch(new RegExp(`(^|[^\\d,])${value.replace(/[()]/g, "\\$&")}([^\\d,]|, |$)`));
 });
 
-test("each limit says what happens past it", () => {
+test("documents what happens when each limit is exceeded", () => {
   const rows = ["Versions", "Servers", "Configuration"].flatMap((heading) => tableBelow(PAGE, heading));
   expect(rows.length).toBeGreaterThanOrEqual(20);
   for (const [limit, , past] of rows) expect(past, limit).toMatch(/\w/);

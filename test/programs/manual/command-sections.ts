@@ -1,4 +1,7 @@
-/** The generated sections of `docs/reference/cli.md`: commands, options and exit statuses, from the tables behind `--help`. */
+/**
+ * Generates the sections of `docs/reference/cli.md` on commands, options and exit statuses from the tables that
+ * `--help` uses.
+ */
 import { loadCommand } from "../../../adapters/cli/command-list.ts";
 import { statusRows } from "../../../adapters/cli/exit.ts";
 import { loadClient } from "../../../adapters/cli/words/command-line.ts";
@@ -9,7 +12,10 @@ import { readVersion } from "../../../adapters/version.ts";
 import { blocks, code, paragraph, sentence, table } from "./markdown.ts";
 import { statusOverview } from "./statuses.ts";
 
-/** An option is described once if at least this many commands have it, all with the same description. */
+/**
+ * An option is documented only once, as a shared option, if at least this many commands have it with the same
+ * description.
+ */
 const SHARED_COMMANDS_MIN = 3;
 
 export async function commandSections(): Promise<Readonly<Record<string, string>>> {

@@ -1,3 +1,4 @@
+/** Checks that the generated man pages are up to date and cover every command and option. */
 import { readdirSync, readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { loadClient } from "../../../adapters/cli/words/command-line.ts";
@@ -10,7 +11,7 @@ const describeClient = await loadClient();
 
 const pages = manualPages(readVersion());
 
-test("packaging/man/ is what --help says, and the package hands it to man: `npm run manual` writes it", () => {
+test("packaging/man/ and its list in package.json match --help (run `npm run manual` if they do not)", () => {
   const files = pages.map(({ file }) => file);
   expect(readdirSync("packaging/man").toSorted()).toEqual(files.toSorted());
   for (const { file, text } of pages) expect(readFileSync(`packaging/man/${file}`, "utf8"), file).toBe(text);
@@ -18,14 +19,14 @@ test("packaging/man/ is what --help says, and the package hands it to man: `npm 
   expect(described.man.toSorted()).toEqual(files.map((file) => `packaging/man/${file}`).toSorted());
 });
 
-test("each file of commands/ is a command, and --help lists it by its name alone", () => {
+test("has one source file per command, and --help lists each command by its bare name", () => {
   const files = Object.keys(COMMANDS).map((name) => `${name}.ts`);
   expect(readdirSync("adapters/cli/commands").toSorted()).toEqual(files.toSorted());
   for (const command of describeClient("1.2.3", () => {}).commands)
     expect(command.createHelp().subcommandTerm(command)).toBe(command.name());
 });
 
-test("each command has two examples or more, which show that command and no other", () => {
+test("gives each command at least two unique examples of that command", () => {
   const all = new Set<string>();
   for (const { name, after } of tableOf((write) => describeClient("1.2.3", write)).commands) {
     const [, lines = ""] = /^Examples?:\n((?: {2}.*\n)+)/m.exec(after) ?? [];
@@ -39,7 +40,7 @@ test("each command has two examples or more, which show that command and no othe
   }
 });
 
-test("every option, example and status of a command stands in its page, in a form that roff shows as it is", () => {
+test("includes each command's options, examples and exit statuses in its man page as valid roff", () => {
   const shown = (text: string) =>
     text
       .replaceAll("\\-", "-")

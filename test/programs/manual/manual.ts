@@ -1,6 +1,7 @@
 /**
- * Manual pages from the tables of `--help`: one for each program and for each command of the client. No text of theirs
- * is written by hand, so that they cannot say anything else.
+ * Generates the man pages from the tables that `--help` uses: one for each executable and one for each client command.
+ *
+ * No man page text is written by hand, so the pages cannot disagree with `--help`.
  */
 import { loadClient } from "../../../adapters/cli/words/command-line.ts";
 import { type OptionRow, type Table, tableOf } from "../../../adapters/cli/words/option-table.ts";
@@ -59,12 +60,15 @@ function sectionOf(name: string): number {
   return name === "ciruela-server" ? SECTIONS["ciruela-server"] : SECTIONS.ciruela;
 }
 
-/** What stands below the options of `--help`: paragraphs, of which some begin with what they are. */
+/**
+ * Splits the text below the options in `--help` into remarks, examples, files and exit statuses, by the heading of each
+ * paragraph.
+ */
 function partsOf(after: string): {
   readonly remarks: readonly string[];
   readonly examples: readonly string[];
   readonly files: readonly string[];
-  /** Lines of roff. */
+  /** The exit status section, as lines of roff. */
   readonly status: readonly string[];
 } {
   const remarks: string[] = [];
@@ -84,7 +88,7 @@ function partsOf(after: string): {
   return { remarks, examples, files, status };
 }
 
-/** Rows of two columns, of which the second may go on in further lines. */
+/** Converts a two-column table to roff. The second column may continue on the following lines. */
 function rows(lines: readonly string[], pattern: RegExp): readonly string[] {
   const found: { readonly name: string; means: string }[] = [];
   for (const line of lines) {
@@ -100,7 +104,7 @@ function commandLines({ name, about }: Table): readonly string[] {
   return [".TP", `\\fB${escape(name)}\\fR`, escape(about)];
 }
 
-/** Of a command without a page of its own. */
+/** Formats a command that has no man page of its own, including its usage and options. */
 function wholeCommandLines({ name, usage, about, options }: Table): readonly string[] {
   const own = options.filter(({ long }) => long !== "--help");
   return [
@@ -128,7 +132,7 @@ function lowered(text: string): string {
   return (text.charAt(0).toLowerCase() + text.slice(1)).replace(/\.$/, "");
 }
 
-/** A line of text as roff takes it: no request at its start, and a dash that can be copied as one. */
+/** Escapes a line for roff, so that it is not read as a request and its hyphens can be copied as ASCII. */
 function escape(line: string): string {
   return line.replaceAll("\\", "\\e").replaceAll("-", "\\-").replace(/^[.']/, "\\&$&");
 }

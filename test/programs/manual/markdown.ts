@@ -1,7 +1,10 @@
 /** Markdown formatting for the generated sections of the reference. Each function returns whole blocks without a final newline. */
 
 const COLUMNS = 140;
-/** A longer table cell is hard to read, so it becomes a paragraph below its table. */
+/**
+ * Maximum number of words in a table cell. Longer text is hard to read there, so it moves to a paragraph below the
+ * table.
+ */
 const CELL_WORDS_MAX = 30;
 
 export type Row = readonly string[];

@@ -1,4 +1,4 @@
-/** The generated sections of `docs/reference/reasons.md`, from the tables that the client prints its explanations from. */
+/** Generates the sections of `docs/reference/reasons.md` from the tables of explanations that the client prints. */
 import {
   CHANGE_REASONS,
   COMMAND_REASONS,
@@ -15,7 +15,10 @@ import { code, type Row, sentence, table } from "./markdown.ts";
 type Reasons = Readonly<Record<string, Words>>;
 type Outcome = keyof typeof WHY_WORDS | "unfinished";
 
-/** The client's own texts for these codes are frozen phrases of 0.6.12, which explain too little. */
+/**
+ * Descriptions of the upload outcomes. The client's own texts are frozen phrases from 0.6.12, which are too terse for
+ * the reference.
+ */
 const OUTCOMES: Readonly<Record<Outcome, string>> = {
   received: "Enough servers have the version.",
   rejected: "Servers rejected the version or aborted its download.",

@@ -1,3 +1,4 @@
+/** Checks that the generated sections of `docs/reference/` are up to date, and tests their Markdown formatting. */
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { paragraph, sentence, table } from "./markdown.ts";

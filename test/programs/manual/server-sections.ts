@@ -23,7 +23,10 @@ export async function serverSections(): Promise<Readonly<Record<string, string>>
   };
 }
 
-/** Metrics have no static table, so this reads them from a server in a closed cluster, which has all of them. */
+/**
+ * Metrics have no static table, so this function reads them from a server in a closed cluster, which exports all of
+ * them.
+ */
 async function metricRows(): Promise<readonly Row[]> {
   const metrics = [
     ...metricsOf(createRig().node),

@@ -1,4 +1,7 @@
-/** The overview of the client's exit statuses in `docs/reference/cli.md`. The help of each command has the exact causes. */
+/**
+ * Generates the overview of the client's exit statuses in `docs/reference/cli.md`. The help text of each command lists
+ * the exact causes.
+ */
 import { EXIT, type Statuses, statusRows, SYSEXIT } from "../../../adapters/cli/exit.ts";
 import { table } from "./markdown.ts";
 

@@ -1,4 +1,7 @@
-/** CBOR as 0.6.12 writes it: short heads, maps of text keys in order, numbers from 2^32 up as bigint. */
+/**
+ * CBOR in the encoding that 0.6.12 uses: shortest headers, and maps with text keys in insertion order. Numbers from
+ * 2^32 up must be given as bigint.
+ */
 import { Encoder } from "cbor-x";
 
 const codec = new Encoder({
@@ -8,7 +11,7 @@ const codec = new Encoder({
   mapsAsObjects: false,
 });
 
-/** A map as it was read, and one as it is to be written. */
+/** A decoded CBOR map. Maps to be encoded are given as `Members`. */
 export type Fields = ReadonlyMap<unknown, unknown>;
 export type Members = Readonly<Record<string, unknown>>;
 
@@ -16,12 +19,12 @@ export function encode(value: unknown): Buffer {
   return Buffer.from(codec.encode(value));
 }
 
-/** Throws on bytes that are no CBOR. */
+/** Decodes CBOR, and throws if the bytes are malformed. */
 export function decode(bytes: Uint8Array): unknown {
   return codec.decode(bytes);
 }
 
-/** A map in the order in which it is written here. */
+/** Converts an object to a CBOR map that keeps the order of its fields. */
 export function map(fields: Members): Map<string, unknown> {
   return new Map(Object.entries(fields));
 }
@@ -34,7 +37,7 @@ export function asArray(value: unknown): readonly unknown[] {
   return Array.isArray(value) ? value : [];
 }
 
-/** Byte strings as hex digits; anything else as nothing. */
+/** Returns a byte string as hex digits, and any other value as an empty string. */
 export function asHex(value: unknown): string {
   return value instanceof Uint8Array ? Buffer.from(value).toString("hex") : "";
 }

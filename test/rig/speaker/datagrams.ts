@@ -1,4 +1,7 @@
-/** Gossip, made by hand and sent from any address. */
+/**
+ * A UDP socket that sends handcrafted gossip packets from a chosen local address, and records the packets that it
+ * receives.
+ */
 import { createSocket, type Socket } from "node:dgram";
 import { once } from "node:events";
 import { bytesOf, encode, map, type Members } from "./cbor.ts";
@@ -8,11 +11,11 @@ const HEARD_MAX = 10_000;
 export type Gossip = readonly [variant: string, members: Members];
 
 export class Datagrams {
-  /** Bytes of all that went and came, and of the longest that came. */
+  /** Total bytes sent and received, and the size of the longest packet received. */
   sent = 0;
   received = 0;
   longest = 0;
-  /** The first that came. */
+  /** The first `HEARD_MAX` packets received. */
   readonly heard: { readonly from: string; readonly bytes: Buffer }[] = [];
   readonly #socket: Socket = createSocket("udp4");
   readonly #port: number;
@@ -26,7 +29,7 @@ export class Datagrams {
     });
   }
 
-  /** @param port  its own, and that of the servers */
+  /** @param port The port to bind, which is also the servers' port. */
   static async from(address: string, port: number): Promise<Datagrams> {
     const datagrams = new Datagrams(port);
     await once(datagrams.#socket.bind(port, address), "listening");
@@ -56,7 +59,7 @@ export function packetOf(
   return encode(map({ machine_id: bytesOf(machine), your_config: yours, message: [variant, map(members)] }));
 }
 
-/** The packet of each round, with these members and otherwise empty. */
+/** Builds the periodic `BaseDirs` gossip message, empty except for the given fields. */
 export function baseDirs(more: Members = {}): Gossip {
   const none = new Map();
   return [
@@ -65,7 +68,7 @@ export function baseDirs(more: Members = {}): Gossip {
   ];
 }
 
-/** Claims that an upload is complete, that it stalls, and that it was removed. */
+/** Builds forged gossip messages that claim an upload is complete, stalled or deleted. */
 export function forgeries(path: string, id: string): readonly Gossip[] {
   const image = bytesOf(id);
   return [

@@ -1,33 +1,36 @@
-/** Connections of the protocol, made by hand. This folder uses no code of the product, which it is there to judge. */
+/**
+ * An independent implementation of the WebSocket protocol, for sending handcrafted messages. This directory must not
+ * import product code, because it is used to check that code.
+ */
 import { connect, type Socket } from "node:net";
 import { WebSocket } from "ws";
 import { asArray, asHex, asMap, bytesOf, decode, encode, type Fields, map, type Members } from "./cbor.ts";
 
 const ANSWER_MS = 5_000;
-const HEARD_MS = 60_000; // many messages may be before the question
+const HEARD_MS = 60_000; // Generous, because many messages may be queued ahead of the request.
 
 export type Said = { readonly type: string; readonly fields: Fields };
 export type Answer =
   | { readonly kind: "response"; readonly fields: Fields }
   | { readonly kind: "error"; readonly text: string };
-/** The members of a response, the text of an error, or null for silence. */
+/** A reply to a request: the response fields, an error text, or null to send nothing. */
 export type Reply = Members | string | null;
 export type Replier = (type: string, fields: Fields) => Reply | Promise<Reply>;
 
-/** An image at a path, with its signatures. */
+/** A signed upload of an image to a path. */
 export type Signed = {
   readonly path: string;
   readonly image: string;
   readonly timestamp: number;
   readonly signatures: readonly Uint8Array[];
-  /** The condition of a replace. */
+  /** For a conditional replace, the image that must currently be at the path. */
   readonly old?: string;
 };
 export type UploadType = "AppendDir" | "ReplaceDir";
 
 export class Link {
   readonly socket: WebSocket;
-  /** Notifications and requests of the other side, in the order in which they came. */
+  /** The notifications and requests received from the other side, in order of arrival. */
   readonly notices: Said[] = [];
   readonly asked: Said[] = [];
   reply: Replier;
@@ -38,7 +41,7 @@ export class Link {
     this.socket = socket;
     this.reply = reply;
     socket.on("error", () => undefined);
-    socket.on("message", (bytes: Buffer) => void this.#hear(bytes));
+    socket.on("message", (bytes: Buffer) => void this.#receive(bytes));
     socket.on("close", () => {
       this.closed = true;
       for (const done of this.#waiting.values()) done(null);
@@ -62,7 +65,7 @@ export class Link {
     this.socket.send(notificationOf("PublishImage", { id: bytesOf(image) }));
   }
 
-  /** Null when there is no answer in time, or the connection ends. */
+  /** Sends a request. Resolves to null if it times out or the connection closes. */
   ask(type: string, members: Members, waitMs = ANSWER_MS): Promise<Answer | null> {
     if (this.closed) return Promise.resolve(null);
     const id = this.#waiting.size + 1;
@@ -73,14 +76,14 @@ export class Link {
     });
   }
 
-  /** `accepted`, the reason of a refusal, or `error`; null without an answer. */
+  /** Sends an upload request. Returns "accepted", the rejection reason, "error", or null if there is no response. */
   async offer(type: UploadType, signed: Signed, waitMs = ANSWER_MS): Promise<string | null> {
     const answer = await this.ask(type, uploadOf(type, signed), waitMs);
     if (answer?.kind !== "response") return answer?.kind ?? null;
     return answer.fields.get("accepted") === true ? "accepted" : String(answer.fields.get("reject_reason"));
   }
 
-  /** The uploads that are in force in a base directory; none without an answer. */
+  /** Fetches the current uploads of a base directory. Returns an empty list if there is no response. */
   async listing(path: string): Promise<readonly Signed[]> {
     const answer = await this.ask("GetBaseDir", { path });
     return [...asMap(answer?.kind === "response" && answer.fields.get("dirs"))].map(([name, state]) => {
@@ -95,8 +98,8 @@ export class Link {
   }
 
   /**
-   * Whether all earlier messages have reached the server: it answers a request behind them, or it has ended the
-   * connection. Null when it does neither, which proves nothing.
+   * Confirms that the server has processed all earlier messages, by sending a request after them. Returns "answered" if
+   * it responds, "ended" if it has closed the connection, and null (inconclusive) on timeout.
    */
   async heard(): Promise<"answered" | "ended" | null> {
     if ((await this.ask("GetBaseDir", { path: "/site" }, HEARD_MS)) !== null) return "answered";
@@ -107,7 +110,7 @@ export class Link {
     this.socket.terminate();
   }
 
-  async #hear(bytes: Buffer): Promise<void> {
+  async #receive(bytes: Buffer): Promise<void> {
     const [kind, name, third, fourth] = asArray(decode(bytes));
     const [type, fields] = [String(name), asMap(kind === 0 ? third : fourth)];
     if (kind === 0) this.notices.push({ type, fields });
@@ -147,13 +150,13 @@ export function uploadOf(type: UploadType, { path, image, timestamp, signatures,
   };
 }
 
-/** The answer to `GetIndex` of a liar: its last line names the image, and its entries are others. */
+/** Builds a forged `GetIndex` response, whose footer is the requested image ID but whose entries do not hash to it. */
 export function falseIndex(asked: Fields): Members {
   const text = `DIRSIGNATURE.v1 blake2b/256 block_size=32768\n/\n  evil f 0\n${asHex(asked.get("id"))}\n`;
   return { data: Buffer.from(text) };
 }
 
-/** A bare connection that has sent some bytes, or has been closed. */
+/** Opens a raw TCP connection, and resolves once it has sent `first` or has been closed. */
 export function dial(
   host: string,
   port: number,

@@ -1,6 +1,6 @@
 /**
- * A short chaos run as a person starts it: nothing is wrong, and what is done by hand to a disk is found. Needs root and
- * Debian's iproute2, util-linux, e2fsprogs, mount and python3.
+ * Runs the chaos test briefly from its command line. A normal run must pass, and damage injected into a disk must be
+ * detected. Requires root and the Debian packages iproute2, util-linux, e2fsprogs, mount and python3.
  */
 import { spawn, spawnSync } from "node:child_process";
 import { existsSync, readdirSync, readFileSync } from "node:fs";
@@ -17,7 +17,7 @@ function chaos(...words: readonly string[]): Promise<Ended> {
   );
 }
 
-test("two minutes of faults: nothing is lost, and all servers become alike", {
+test("loses no data and converges after two minutes of injected faults", {
   timeout: RUN_MS_MAX,
 }, async () => {
   const { status, stdout, stderr } = await chaos("--minutes", "2", "--seed", "1");
@@ -34,7 +34,7 @@ test.each([
   ["lost", /lost: a client was told/],
   ["foreign", /foreign: passwd/],
   ["rollback", /rolled back: \w+ is there, older than/],
-] as const)("%s that is planted is found", { timeout: RUN_MS_MAX }, async (plant, says) => {
+] as const)("detects the damage injected by --plant %s", { timeout: RUN_MS_MAX }, async (plant, says) => {
   const { status, stdout } = await chaos("--minutes", "1", "--seed", "7", "--plant", plant);
   expect(status).toBe(1);
   const { wrong } = JSON.parse(stdout) as { wrong: string[] };
@@ -45,13 +45,13 @@ test.each([
   ["SIGINT", 130],
   ["SIGTERM", 143],
 ] as const)(
-  "%s in the middle leaves no process, no namespace and no folder behind",
+  "cleans up all processes, namespaces and directories when interrupted by %s",
   {
     timeout: RUN_MS_MAX,
   },
   async (signal, status) => {
     const before = [...namespaces(), ...folders(), ...daemons()];
-    // Everybody of the terminal is told by Ctrl-C, as a group here.
+    // Start a new process group, so that we can signal all of it as Ctrl-C in a terminal does.
     const child = spawn(process.execPath, [...CHAOS, "--minutes", "1", "--seed", "3"], {
       stdio: ["ignore", "ignore", "pipe"],
       detached: true,
@@ -67,7 +67,7 @@ test.each([
   },
 );
 
-test("a user other than root is told so, and of no option that there is not", () => {
+test("exits with a usage error that says root is required when run as another user", () => {
   const { status, stderr } = spawnSync(process.execPath, [...CHAOS, "--minutes", "1"], {
     encoding: "utf8",
     uid: 65_534,
@@ -82,12 +82,12 @@ const namesIn = (folder: string, like: RegExp): readonly string[] =>
   (existsSync(folder) ? readdirSync(folder) : []).filter((name) => like.test(name)).toSorted();
 const namespaces = () => namesIn("/run/netns", /^ciruela-/);
 const folders = () => namesIn(tmpdir(), /^ciruela-chaos-/);
-/** Processes whose command line names the folder of a run. */
+/** Returns the PIDs of processes whose command line mentions a chaos run's directory. */
 const daemons = (): readonly string[] =>
   namesIn("/proc", /^\d+$/).filter((pid) => {
     try {
       return readFileSync(`/proc/${pid}/cmdline`, "utf8").includes("ciruela-chaos-");
     } catch {
-      return false; // it has just ended
+      return false; // The process has just exited.
     }
   });

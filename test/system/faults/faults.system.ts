@@ -1,10 +1,12 @@
 /**
- * At every system call of a server that changes its disk, in turn: the server is killed there, or the call fails with
- * EIO or ENOSPC; and at every open below its disk there is no descriptor left (EMFILE). A server stays up or ends with a
- * status that says so; nothing that a client was told is lost; and the story comes to its end, by itself, when it is asked
- * again, or after a restart. At the end the power is cut: a receipt after a sync that failed is true all the same.
+ * Fault injection at every system call that modifies a server's disk: the server is killed there, or the call fails
+ * with EIO or ENOSPC. Every `openat` on that disk is also made to fail with EMFILE.
  *
- * The run prints a table for each scenario, with the steps that recovery needed.
+ * In each case the server must stay up or exit with a documented status, and must lose nothing that it acknowledged.
+ * The scenario must complete, either unaided, after a client retry or after a restart. A final power cut checks that
+ * receipts sent after a failed sync still hold.
+ *
+ * The test prints a table for each scenario, showing which recovery steps were needed.
  */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { expectNeeds } from "../rig/needs.ts";
@@ -17,8 +19,8 @@ import { inTurn } from "../rig/turns.ts";
 import { heal, type Outcome } from "./heal.ts";
 import { Table } from "./table.ts";
 
-const WORKERS = 8; // most of a story is waiting
-/** A call may come earlier or later by one once in a while: then it is tried again. */
+const WORKERS = 8; // Scenarios spend most of their time waiting, so many can run in parallel.
+/** Attempts per fault. The order of system calls varies slightly between runs, so a run can miss the targeted call. */
 const TRIES = 4;
 
 let scene: Scene;
@@ -29,33 +31,39 @@ beforeAll(async () => {
 }, 300_000);
 afterAll(() => scene.close());
 
-test.each(STORIES)("the $name, with trouble at every call", { timeout: 7_200_000 }, async (story) => {
-  const places = await placesOf(scene, story);
-  const changing = places.filter(({ call, creates }) => call !== "openat" || creates);
-  const opening = places.filter(({ call }) => call === "openat");
-  const failures: string[] = [];
-  const table = new Table();
-  for (const [what, at] of [
-    ["KILL", changing],
-    ["EIO", changing],
-    ["ENOSPC", changing],
-    ["EMFILE", opening],
-  ] as const) {
-    await inTurn(at, WORKERS, async (place, worker) => {
-      const name = `${story.name}, ${what} at ${place.text}`;
-      const outcome = await troubleAt(story, worker + 1, { place, what }).catch((error: unknown) =>
-        brokenBy(error),
+test.each(STORIES)(
+  "the $name scenario recovers from a fault injected at each system call",
+  { timeout: 7_200_000 },
+  async (story) => {
+    const places = await placesOf(scene, story);
+    const changing = places.filter(({ call, creates }) => call !== "openat" || creates);
+    const opening = places.filter(({ call }) => call === "openat");
+    const failures: string[] = [];
+    const table = new Table();
+    for (const [what, at] of [
+      ["KILL", changing],
+      ["EIO", changing],
+      ["ENOSPC", changing],
+      ["EMFILE", opening],
+    ] as const) {
+      await inTurn(at, WORKERS, async (place, worker) => {
+        const name = `${story.name}, ${what} at ${place.text}`;
+        const outcome = await troubleAt(story, worker + 1, { place, what }).catch((error: unknown) =>
+          brokenBy(error),
+        );
+        table.add(place.call, what, outcome);
+        const wrong = outcome === null ? ["never reached"] : outcome.wrong;
+        failures.push(...wrong.map((each) => `${name}: ${each}`));
+        for (const each of wrong) process.stdout.write(`${name}: ${each}\n`);
+      });
+      process.stdout.write(
+        `${story.name}, ${what}: ${at.length} calls, ${failures.length} failures so far\n`,
       );
-      table.add(place.call, what, outcome);
-      const wrong = outcome === null ? ["never reached"] : outcome.wrong;
-      failures.push(...wrong.map((each) => `${name}: ${each}`));
-      for (const each of wrong) process.stdout.write(`${name}: ${each}\n`);
-    });
-    process.stdout.write(`${story.name}, ${what}: ${at.length} calls, ${failures.length} failures so far\n`);
-  }
-  process.stdout.write(`faults: ${story.name}\n${table.text()}\n`);
-  expect(failures).toEqual([]);
-});
+    }
+    process.stdout.write(`faults: ${story.name}\n${table.text()}\n`);
+    expect(failures).toEqual([]);
+  },
+);
 
 async function troubleAt(story: Story, host: number, trouble: Trouble): Promise<Outcome | null> {
   for (let left = TRIES; left > 0; left--) {
@@ -67,7 +75,7 @@ async function troubleAt(story: Story, host: number, trouble: Trouble): Promise<
   return null;
 }
 
-/** What the rig itself could not do is wrong too, and hides nothing of what comes after it. */
+/** Records an error in the test harness as a failure, so that the remaining faults are still tested. */
 function brokenBy(error: unknown): Outcome {
   const what = error instanceof Error ? (error.stack ?? error.message) : String(error);
   return { status: null, healed: "never", wrong: [what] };

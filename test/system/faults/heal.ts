@@ -1,11 +1,11 @@
-/** After something went wrong: how a server comes to what the story was to bring, and whether anything was lost. */
+/** Drives a server to complete its scenario after an injected fault, and checks that it lost nothing. */
 import { type Played, startAgain } from "../rig/play.ts";
 import { isDone, losses, strangers, violations } from "../rig/promises.ts";
 import type { Scene } from "../rig/scene.ts";
 import { check, NOTHING, rest } from "../rig/seen.ts";
 import type { Story } from "../rig/stories.ts";
 
-/** What it took, the least that sufficed. */
+/** The least intervention that completed the scenario. */
 export type Healed =
   | "without help"
   | "after a second attempt"
@@ -13,22 +13,24 @@ export type Healed =
   | "after a restart and a second attempt"
   | "never";
 export type Outcome = {
-  /** Of a server that ended by itself. */
+  /** The server's exit status if it exited on its own, otherwise null. */
   readonly status: number | null;
   readonly healed: Healed;
   readonly wrong: readonly string[];
 };
 
-/** Of `docs/reference/cli.md`; 70 is there too, and is a bug. */
+/** Acceptable exit statuses from `docs/reference/cli.md`. Status 70 is also documented, but it indicates a bug. */
 const DOCUMENTED = [74, 75, 78];
 const LOG_SHOWN = 600;
-/** Two looks at what is old, and a try again of what failed. */
+/** Long enough for two auto-clean passes and one retry of a failed operation. */
 const PATIENCE_MS = 45_000;
 const LOOK_MS = 1_000;
 
 type Way = { healed: Healed; readonly told: string[]; readonly wrong: string[] };
 
-/** Ends with a power cut, so that what was told is true of the disk and not only of the memory. */
+/**
+ * Recovers the scenario, then cuts the power to check that everything acknowledged is on disk and not only in memory.
+ */
 export async function heal(scene: Scene, story: Story, host: number, played: Played): Promise<Outcome> {
   const { disk, own, server } = played;
   const status = server.status();
@@ -52,7 +54,7 @@ async function tryAll(
   { disk, own, server }: Played,
   way: Way,
 ): Promise<void> {
-  /** Whether the story has come to its end; and nothing that was told until now is lost. */
+  /** Returns true if the scenario has completed. Also records any acknowledged upload that has been lost. */
   const done = (): boolean => {
     const seen = check(disk.root).paths[story.path] ?? NOTHING;
     way.wrong.push(...losses(scene.images, seen, way.told));
@@ -61,7 +63,7 @@ async function tryAll(
   if (!server.hasEnded()) {
     way.healed = "without help";
     if (done()) return;
-    // Nobody waits for these: the server comes back to them by itself, and looks for it take a while.
+    // If the scenario has no client to retry it, poll the disk while the server retries on its own.
     for (
       const deadline = performance.now() + PATIENCE_MS;
       !isAwaited(story) && performance.now() < deadline;
@@ -90,7 +92,7 @@ async function tryAll(
   }
 }
 
-/** A client is there who asks again. */
+/** Returns true if the scenario has a client that can retry the upload. */
 function isAwaited({ name }: Story): boolean {
   return name === "upload" || name === "replace";
 }

@@ -1,11 +1,11 @@
-/** What it took, by call, as a table of Markdown. */
+/** Summarises recovery outcomes as a Markdown table, with a row per system call and a column per fault. */
 import type { Fault } from "../rig/server.ts";
 import type { Outcome } from "./heal.ts";
 
 const WHATS: readonly Fault["what"][] = ["KILL", "EIO", "ENOSPC", "EMFILE"];
 
 export class Table {
-  /** Of each line and column: how often each outcome was seen. */
+  /** Number of times each outcome occurred, by system call and fault. */
   readonly #cells = new Map<string, Map<Fault["what"], Map<string, number>>>();
 
   add(call: string, what: Fault["what"], outcome: Outcome | null): void {

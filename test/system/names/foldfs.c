@@ -1,11 +1,11 @@
 /*
- * A file system for tests: a directory that is shown as if names that differ in the case of ASCII letters alone were one
- * name, as ext4 and vfat do. All else is that of the file system below, the exchange of two names and hard links too.
+ * A case-insensitive FUSE file system for tests. It mirrors a backing directory, but ignores the case of ASCII letters in
+ * names, as vfat and case-folding ext4 do. Everything else is passed through, including RENAME_EXCHANGE and hard links.
  *
  *   cc -Wall -Werror -D_FILE_OFFSET_BITS=64 -I/usr/include/fuse3 foldfs.c -lfuse3 -o foldfs
  *   foldfs BELOW MOUNT
  *
- * One thread; run by root. Needs Debian's gcc and libfuse3-dev.
+ * It is single-threaded and must run as root. Requires the Debian packages gcc and libfuse3-dev.
  */
 #define FUSE_USE_VERSION 31
 #define _GNU_SOURCE
@@ -25,7 +25,7 @@ static int below;
 
 #define TRY(call) do { if ((call) == -1) return -errno; return 0; } while (0)
 
-/* The names by which a path is stored, relative to `below`. Only the last may be missing; it is then as it was given. */
+/* Resolves a path to its spelling in the backing directory. Only the last component may be missing; it keeps its given case. */
 static int stored(const char *path, char *into) {
   size_t used = 0;
   strcpy(into, ".");
@@ -185,7 +185,7 @@ static int fold_statfs(const char *path, struct statvfs *is) {
   TRY(fstatvfs(below, is));
 }
 
-/* Nothing is remembered of a name: another one may have become it. */
+/* Disables lookup caching, because a change made under one spelling of a name also affects the other spellings. */
 static void *fold_init(struct fuse_conn_info *connection, struct fuse_config *config) {
   config->use_ino = 1;
   config->hard_remove = 1;

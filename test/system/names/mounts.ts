@@ -1,24 +1,31 @@
-/** File systems that do not keep names as they are, mounted where a test wants them. */
+/** Mounts file systems that ignore the case of file names or limit their length. */
 import { execFileSync, spawnSync } from "node:child_process";
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 
 const SOURCE = fileURLToPath(new URL("foldfs.c", import.meta.url));
-/** gocryptfs encrypts names to four thirds of their length, less than 256 of which the file system below takes. */
+/**
+ * The longest name that gocryptfs accepts. Encryption expands names by a third, and the backing file system allows 255
+ * bytes.
+ */
 export const CRYPT_NAME_BYTES_MAX = 175;
 
 export type Mounts = {
-  /** Names that differ in case are one. */
+  /** Mounts a case-insensitive file system at `at`. */
   fold(at: string): void;
-  /** Names are short, because they are encrypted. */
+  /** Mounts gocryptfs at `at`. It accepts only short names, because it encrypts them. */
   crypt(at: string): void;
-  /** NTFS, as Windows sees it. */
+  /** Mounts NTFS at `at`, case-insensitive as on Windows. */
   ntfs(at: string): void;
   end(): void;
 };
 
-/** @param folder  where they keep what they are made of */
+/**
+ * Returns an object that mounts the test file systems and unmounts them all at the end.
+ *
+ * @param folder directory for the file systems' backing storage
+ */
 export function createMounts(folder: string): Mounts {
   const mounted: string[] = [];
   const below = (kind: string): string => {
@@ -28,7 +35,8 @@ export function createMounts(folder: string): Mounts {
   };
   const mount = (at: string, command: string, ...words: readonly string[]): void => {
     mkdirSync(at, { recursive: true });
-    execFileSync(command, words, { stdio: "ignore" }); // what goes on in the background keeps a pipe open
+    // Ignore output, because the FUSE daemon would keep a pipe open in the background.
+    execFileSync(command, words, { stdio: "ignore" });
     mounted.push(at);
   };
   return {

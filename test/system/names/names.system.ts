@@ -1,11 +1,13 @@
 /**
- * Servers whose images are on file systems that do not keep names as they are: one that takes names for one which differ
- * in case, one that takes short names alone, and NTFS as Windows sees it. What they cannot hold is refused there with a
- * code, before a block is asked for; all else, and all other servers, go on.
+ * Runs servers on file systems that restrict file names: a case-insensitive one, one with a short length limit, and
+ * NTFS. A server must reject an image that it cannot store, with a reason code and before it requests any block. Other
+ * images and other servers must be unaffected.
  *
- * ext4 and vfat fold too, but not in every kernel: here it is a small file system of ours over FUSE (`foldfs.c`), which is
- * compiled first, and gocryptfs without long names. Needs root, /dev/fuse, and Debian's gcc, libfuse3-dev, gocryptfs and
- * ntfs-3g.
+ * Case-folding ext4 and vfat are not available in every Linux kernel, so the tests compile a small FUSE file system
+ * (`foldfs.c`) and use gocryptfs without long names. Requires root, /dev/fuse, and the Debian packages gcc,
+ * libfuse3-dev, gocryptfs and ntfs-3g.
+ *
+ * `test/bad-input/catalog.ts` quotes the test titles; the codes in them are its IDs.
  */
 import { existsSync, lstatSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { afterEach, beforeAll, beforeEach, expect, test } from "vitest";
@@ -42,7 +44,7 @@ type Problem = { readonly about: string; readonly what: string };
 const problems = async (server: number) =>
   ((await rig.page(server)) as { problems: readonly Problem[] }).problems;
 
-/** Everything below a folder, with its contents, and when it was changed last. */
+/** Returns the path, metadata and content of every entry under a directory. */
 function snapshot(top: string): readonly string[] {
   const paths = readdirSync(top, { recursive: true, encoding: "utf8" }).toSorted((a, b) => (a < b ? -1 : 1));
   return paths.map((path) => {
@@ -62,7 +64,7 @@ const contentOf = (server: number, path: string, key = "site") => {
   return existsSync(file) ? readFileSync(file, "utf8") : null;
 };
 
-test("the file systems do with names what the disk in memory does", async () => {
+test("real case-insensitive and short-name file systems behave like the simulated disk", async () => {
   mounts.fold(rig.path("folds"));
   mounts.crypt(rig.path("shortens"));
   const fs = await createFileSystem();
@@ -70,7 +72,7 @@ test("the file systems do with names what the disk in memory does", async () => 
   expectShort(fs, rig.path("shortens") as RootName, CRYPT_NAME_BYTES_MAX);
 });
 
-test("behind FUSE one sync for all files is refused: it would end in the memory of the program there", async () => {
+test("refuses syncfs on a FUSE file system, where it would not reach the disk", async () => {
   mounts.crypt(rig.path("crypt"));
   const fs = await createFileSystem();
   const dir = fs.perform({ call: "root", root: rig.path("crypt") as RootName, isPinned: false }) as Handle;
@@ -78,7 +80,7 @@ test("behind FUSE one sync for all files is refused: it would end in the memory 
   fs.perform({ call: "sync", handle: dir });
 });
 
-test("BI19 BF10 two names that are one to a file system: refused there and told, and nothing of it is to be seen; the others have it", async () => {
+test("BI19 BF10 rejects and reports names that collide on a case-insensitive file system, while other servers store the image", async () => {
   for (const each of ALL) rig.configure(each, ALL, { plain: {} });
   const images = rig.rootOf(3);
   mounts.fold(images);
@@ -111,7 +113,7 @@ test("BI19 BF10 two names that are one to a file system: refused there and told,
   expect(snapshot(images)).toEqual(before);
   expect(await rig.bytesOf(3, "fetched")).toBe(fetched);
 
-  // Another directory of the same server, on a file system that keeps names apart.
+  // The same server accepts the image in a base directory on a case-sensitive file system.
   const apart = await upload(BOTH, "/plain/app", 3);
   expect(apart.status, apart.stderr).toBe(0);
   expect(["README", "readme"].map((name) => contentOf(3, `app/${name}`, "plain"))).toEqual([
@@ -119,13 +121,13 @@ test("BI19 BF10 two names that are one to a file system: refused there and told,
     "small",
   ]);
 
-  // The client that sends it there is told at once, and nobody tries it again and again.
+  // A client that uploads directly to this server gets an immediate error, and the server does not retry.
   const direct = await upload(BOTH, "/site/direct", 3);
   expect(direct.stderr).toMatch(/index_conflict.*differ only in case or Unicode normalisation/);
   const attempts = () => rig.logOf(3).split("download_aborted").length - 1;
   expect(attempts()).toBe(2);
   expect(snapshot(images)).toEqual(before);
-  await new Promise((done) => setTimeout(done, 15_000)); // a download at rest is tried after ten seconds at most
+  await new Promise((done) => setTimeout(done, 15_000)); // Wait longer than the maximum retry backoff of ten seconds.
   expect(attempts()).toBe(2);
 
   const mended = await upload({ README: "mended", "d/readme": "apart" }, "/site/app", 1);
@@ -140,7 +142,7 @@ test("BI19 BF10 two names that are one to a file system: refused there and told,
   expect(readdirSync(images).filter((name) => !name.startsWith("."))).toEqual(["app"]);
 });
 
-test("BF10 a name that is too long for a file system: refused there and told; shorter ones, and other servers, go on", async () => {
+test("BF10 rejects and reports a name that is too long for the file system, while other servers store the image", async () => {
   const [fits, long] = [CRYPT_NAME_BYTES_MAX, CRYPT_NAME_BYTES_MAX + 1].map((length) => "n".repeat(length));
   for (const each of ALL) rig.configure(each, ALL);
   const images = rig.rootOf(3);
@@ -164,7 +166,7 @@ test("BF10 a name that is too long for a file system: refused there and told; sh
   ]);
   expect(snapshot(images)).toEqual(before);
 
-  // Its own name fits, and what it is called while it is written or set aside does not.
+  // The image's own name fits, but the temporary names derived from it are too long.
   const named = await upload({ short: "short" }, `/site/${"i".repeat(170)}`, 3);
   expect(named.stderr).toMatch(/name_too_long/);
   expect(snapshot(images)).toEqual(before);
@@ -175,13 +177,13 @@ test("BF10 a name that is too long for a file system: refused there and told; sh
   expect((await problems(3)).filter(({ about }) => about === "download /site/app")).toEqual([]);
 });
 
-test("BF10 NTFS folds, and cannot exchange two names: it is refused at the start, and left as it was", async () => {
+test("BF10 refuses to start on NTFS, which has no atomic rename exchange, and leaves the directory untouched", async () => {
   rig.configure(3, [3]);
   const images = rig.rootOf(3);
   mounts.ntfs(images);
   mkdirSync(`${images}/Own`);
   writeFileSync(`${images}/Own/README`, "own");
-  expect(readFileSync(`${images}/own/readme`, "utf8")).toBe("own"); // it does fold
+  expect(readFileSync(`${images}/own/readme`, "utf8")).toBe("own"); // Confirm that the mount is case-insensitive.
   const names = () => readdirSync(images, { recursive: true });
   const before = names();
   await expect(rig.start(3)).rejects.toThrow(/ended with 78: [^]*exchange_unsupported/);

@@ -1,4 +1,7 @@
-/** One cause fires one alert: with ten real servers, and with the figures of other faults. Needs Debian's package `prometheus`. */
+/**
+ * Checks that each root cause fires exactly one Prometheus alert, using ten real servers for one fault and synthetic
+ * metrics for the others. Requires the Debian package `prometheus`.
+ */
 import { spawn, spawnSync } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 import { resolve } from "node:path";
@@ -12,7 +15,7 @@ import { plant, Rig } from "../../rig/rig.ts";
 const NET = "127.0.123";
 const TEN = Array.from({ length: 10 }, (_, at) => at + 1);
 const DEAD = 4;
-/** Servers miss a peer after a minute and three questions. */
+/** Long enough for servers to report a silent peer, which takes a minute and three unanswered requests. */
 const MISSED = { timeout: 240_000, interval: 1_000 };
 
 let rig: Rig;
@@ -22,7 +25,7 @@ beforeAll(async () => {
 });
 afterAll(() => rig.close());
 
-test("one dead server of ten fires one alert", { timeout: 600_000 }, async () => {
+test("fires exactly one alert when one of ten servers is killed", { timeout: 600_000 }, async () => {
   await rig.startAll(TEN.length);
   const source = plant(rig.path("source"), { file: "content" });
   expect((await rig.sync("--append", `${source}:/site/v1`, rig.addressOf(1))).status).toBe(0);
@@ -48,14 +51,16 @@ test("one dead server of ten fires one alert", { timeout: 600_000 }, async () =>
 
   await rig.stop(DEAD, "SIGKILL");
   await expect.poll(found('ciruela_problems{kind="peer"} == 1'), MISSED).toHaveLength(9);
-  await pause(5_000); // other rules have had their time
+  await pause(5_000); // Give any other alert time to fire.
   await expect
     .poll(found("ALERTS"), { timeout: 30_000 })
     .toMatchObject([{ alertname: "CiruelaServerDown", alertstate: "firing", instance: hostOf(DEAD) }]);
   await Promise.all(rig.started.map((each) => rig.stop(each, "SIGKILL")));
 });
 
-/** By series without `job` and `instance`, and by server: values that differ from those of a sound server. */
+/**
+ * Metric values that differ from a healthy server's, keyed by series (without `job` and `instance`) and server number.
+ */
 type Figures = Readonly<Record<string, Readonly<Record<number, number>>>>;
 
 const problems = (kind: string): string => `ciruela_problems{kind="${kind}"}`;
@@ -64,7 +69,7 @@ const CHANGE = 'ciruela_last_change_timestamp_seconds{directory="/site"}';
 const SOUND: Readonly<Record<string, number>> = { "up{}": 1, [CHANGE]: 200, "ciruela_silent_peers{}": 0 };
 const allBut = (server: number, value: number) =>
   Object.fromEntries(TEN.filter((each) => each !== server).map((each) => [each, value]));
-/** The others miss this server, which misses so many. */
+/** Returns metrics in which all others report `server` as silent, and `server` itself reports `own` silent peers. */
 const missing = (server: number, own = 0): Figures => {
   const counts = { ...allBut(server, 1), [server]: own };
   return { "ciruela_silent_peers{}": counts, [problems("peer")]: counts };
@@ -76,7 +81,7 @@ const ODD_KEY: Figures = {
   [problems("key")]: { ...allBut(7, 1), 7: 9 },
   [CHANGE]: { 7: 100 },
 };
-/** Its datagrams still reach the others. */
+/** Server 4 is down. Server 7 receives no datagrams, although its own still reach the others. */
 const DOWN_AND_DEAF: Figures = {
   ...DOWN,
   [SILENT]: { ...allBut(4, 1), 7: 9 },
@@ -86,7 +91,9 @@ const DEAF_ALERT = 'alertname="CiruelaProblem",instance="n7",kind="network"';
 const STUCK: Figures = { [problems("download")]: { 7: 1 }, [BEHIND]: { 7: 1 }, [CHANGE]: { 7: 100 } };
 const STALLED: Figures = { ...STUCK, "ciruela_stalled_downloads{}": { 7: 1 } };
 
-/** What promtool finds wrong with these expectations, after an hour with these figures. */
+/**
+ * Runs promtool's rule tests on an hour of these metrics. Returns the failure output, or an empty string on success.
+ */
 function wrongWith(figures: Figures, servers: readonly number[], expectations: object): string {
   const series = Object.keys({ ...SOUND, ...figures }).flatMap((name) =>
     servers
@@ -106,55 +113,59 @@ const DOWN_ALERT = 'alertname="CiruelaServerDown",instance="n4"';
 const problemOf = (labels: string): string => `alertname="CiruelaProblem",${labels}`;
 
 const CAUSES: readonly (readonly [string, Figures, alerts: readonly string[], read?: readonly number[]])[] = [
-  ["all is well", {}, []],
+  ["all servers are healthy", {}, []],
   ["a server is down", DOWN, [DOWN_ALERT]],
   ["one of two servers is down", { ...DOWN, [problems("network")]: { 1: 1 } }, [DOWN_ALERT], [1, 4]],
   [
-    "a server that Prometheus does not read is down",
+    "a server that Prometheus does not scrape is down",
     missing(4),
     ['alertname="CiruelaPeerSilent"'],
     [1, 2, 3],
   ],
   [
-    "a server is down, and another one that Prometheus does not read",
+    "one scraped and one unscraped server are down",
     { ...DOWN, "ciruela_silent_peers{}": allBut(4, 2) },
     [DOWN_ALERT, 'alertname="CiruelaPeerSilent"'],
   ],
-  ["a listed name has no address", { [problems("peer")]: allBut(0, 1) }, ['alertname="CiruelaPeerSilent"']],
   [
-    "a server hears no other one",
+    "a peer's host name does not resolve",
+    { [problems("peer")]: allBut(0, 1) },
+    ['alertname="CiruelaPeerSilent"'],
+  ],
+  [
+    "a server receives no gossip from any peer",
     { ...missing(7, 9), [problems("network")]: { 7: 1 }, [CHANGE]: { 7: 100 } },
     [problemOf('instance="n7",kind="network"')],
   ],
   [
-    "a server has another cluster key",
+    "a server has a different cluster key",
     { ...missing(7, 9), [problems("network")]: { 7: 1 }, [problems("key")]: allBut(0, 1) },
     [problemOf('instance="n7",kind="network"')],
   ],
-  ["a server is left on the old key", ODD_KEY, [problemOf('kind="key"')]],
+  ["a server still uses the old cluster key", ODD_KEY, [problemOf('kind="key"')]],
   [
     "only some servers have seen the old key",
     { ...ODD_KEY, [problems("key")]: { 1: 1, 7: 2 } },
     [problemOf('kind="key"')],
   ],
   [
-    "a server on the old key refuses Prometheus",
+    "a server with the old key rejects Prometheus",
     { ...ODD_KEY, "up{}": { 7: 0 } },
     ['alertname="CiruelaServerDown",instance="n7"'],
   ],
   [
-    "a server is down, and another one on the old key",
+    "one server is down and another uses the old key",
     { ...DOWN, ...ODD_KEY, [SILENT]: { ...allBut(7, 2), 7: 9 } },
     [DOWN_ALERT, problemOf('kind="key"')],
   ],
-  ["a server is down, and another one is deaf", DOWN_AND_DEAF, [DOWN_ALERT, DEAF_ALERT]],
+  ["one server is down and another receives no datagrams", DOWN_AND_DEAF, [DOWN_ALERT, DEAF_ALERT]],
   [
-    "a server is down, another one is deaf, and a third one misses a peer over TCP",
+    "one server is down, another receives no datagrams, and a third cannot reach a peer over TCP",
     { ...DOWN_AND_DEAF, [problems("peer")]: { ...allBut(4, 1), 3: 2 } },
     [DOWN_ALERT, DEAF_ALERT, 'alertname="CiruelaPeerSilent"'],
   ],
   [
-    "TCP of a server is closed for the others",
+    "a server's TCP port is unreachable from its peers",
     { [problems("network")]: { 7: 1 }, [problems("peer")]: allBut(7, 1) },
     [DEAF_ALERT],
   ],
@@ -163,26 +174,26 @@ const CAUSES: readonly (readonly [string, Figures, alerts: readonly string[], re
     { ...STALLED, [problems("space")]: { 7: 1 } },
     [problemOf('instance="n7",kind="space"')],
   ],
-  ["a disk refuses one image", STUCK, [problemOf('instance="n7",kind="download"')]],
-  ["a download gets nothing", STALLED, ['alertname="CiruelaDownloadStalled",instance="n7"']],
+  ["a disk cannot store one image", STUCK, [problemOf('instance="n7",kind="download"')]],
+  ["a download has stalled", STALLED, ['alertname="CiruelaDownloadStalled",instance="n7"']],
   [
-    "all checks refuse a version",
+    "every server's check hook rejects a version",
     { [problems("hooks")]: allBut(0, 1), [BEHIND]: allBut(0, 1) },
     [problemOf('kind="hooks"')],
   ],
   [
-    "a server lacks one path, and has a newer other one",
+    "a server is behind on one path but has the latest change to another",
     { [BEHIND]: { 7: 1 } },
     ['alertname="CiruelaServerBehind",instance="n7"'],
   ],
   [
-    "a server does not know of a newer version",
+    "a server is unaware of a newer version",
     { [CHANGE]: { 7: 100 } },
     ['alertname="CiruelaServerBehind",instance="n7"'],
   ],
 ];
 
-test.for(CAUSES)("each cause has one alert: %s", ([, figures, alerts, servers = TEN]) => {
+test.for(CAUSES)("fires one alert per cause when %s", ([, figures, alerts, servers = TEN]) => {
   const expr = 'count by (alertname, instance, kind) (ALERTS{alertstate="firing"})';
   const samples = alerts.map((labels) => ({ labels: `{${labels}}`, value: 1 }));
   const expectations = { promql_expr_test: [{ expr, eval_time: "50m", exp_samples: samples }] };
@@ -194,7 +205,7 @@ test.each([
   ["space", 1, { instance: "n7" }, "n7 has", "https://n7/"],
   ["hooks", 1, {}, "1 server has", "https://n1/"],
 ])(
-  "an alert for %s links to the page with its scheme, where ciruela_closed is %i",
+  "an alert for a %s problem links to the dashboard with the right URL scheme when ciruela_closed is %i",
   (kind, closed, labels, who, link) => {
     const alert = {
       exp_labels: { job: "ciruela", severity: "warning", kind, ...labels },

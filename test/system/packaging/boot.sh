@@ -1,21 +1,21 @@
 #!/bin/sh
-# Boots systemd as in a container, on a copy of this system that takes no room: what is installed there leaves the real one as it
-# is. Needs root. $1: an empty folder.
+# Boots systemd in new namespaces on a copy-on-write overlay of the root file system, so that packages installed there do not
+# affect the host. Requires root. The first argument is an empty directory.
 set -e
-folder=$1
-root=$folder/root
+directory=$1
+root=$directory/root
 if [ -z "$2" ]; then
-  # A control group of its own, so that systemd sees and moves no other process.
+  # Use a dedicated cgroup, so that systemd cannot see or move the host's processes.
   mount --make-rprivate /
-  mkdir "$folder/cgroup" "$folder/layers" "$root"
-  mount -t cgroup2 cgroup2 "$folder/cgroup"
-  mkdir "$folder/cgroup/${folder##*/}"
-  echo $$ >"$folder/cgroup/${folder##*/}/cgroup.procs"
-  umount "$folder/cgroup"
-  mount -t tmpfs tmpfs "$folder/layers"
-  mkdir "$folder/layers/upper" "$folder/layers/work"
-  mount -t overlay overlay -o "lowerdir=/,upperdir=$folder/layers/upper,workdir=$folder/layers/work" "$root"
-  exec unshare --cgroup --pid --net --uts --ipc --mount --fork --kill-child "$0" "$folder" inside
+  mkdir "$directory/cgroup" "$directory/layers" "$root"
+  mount -t cgroup2 cgroup2 "$directory/cgroup"
+  mkdir "$directory/cgroup/${directory##*/}"
+  echo $$ >"$directory/cgroup/${directory##*/}/cgroup.procs"
+  umount "$directory/cgroup"
+  mount -t tmpfs tmpfs "$directory/layers"
+  mkdir "$directory/layers/upper" "$directory/layers/work"
+  mount -t overlay overlay -o "lowerdir=/,upperdir=$directory/layers/upper,workdir=$directory/layers/work" "$root"
+  exec unshare --cgroup --pid --net --uts --ipc --mount --fork --kill-child "$0" "$directory" inside
 fi
 
 ip link set lo up
@@ -24,7 +24,7 @@ mount -t proc proc proc
 mount -o bind,ro proc/sys proc/sys
 mount -t sysfs -o ro sysfs sys
 mount -t cgroup2 cgroup2 sys/fs/cgroup
-# Images are not kept on an overlay.
+# Mount tmpfs on these directories, so that images are not stored on the overlay.
 for each in dev run tmp srv var/lib/ciruela; do
   mkdir -p "$each"
   mount -t tmpfs -o mode=755 tmpfs "$each"
@@ -36,7 +36,7 @@ for each in null zero full random urandom tty; do
 done
 ln -s /proc/self/fd dev/fd
 ln -s pts/ptmx dev/ptmx
-# Of the services of this system none is started.
+# Disable all services inherited from the host.
 rm -rf lib/systemd/system/*.wants etc/systemd/system/* usr/sbin/policy-rc.d
 mkdir run/old
 pivot_root . run/old

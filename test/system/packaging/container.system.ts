@@ -1,6 +1,6 @@
 /**
- * The files of the container image, with the configuration and the commands of the Kubernetes manifests, as two containers
- * without a registry. Needs root, and Debian's `iproute2`.
+ * Runs the container image's files as two containers, using the configuration and commands from the Kubernetes
+ * manifests. It uses namespaces directly, so no registry is needed. Requires root and the Debian package `iproute2`.
  */
 import { type ChildProcess, execFileSync, spawn, spawnSync } from "node:child_process";
 import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -14,9 +14,12 @@ import { until } from "../../rig/process.ts";
 
 const CONTAINERFILE = readFileSync("packaging/container/Containerfile", "utf8");
 const SERVERS = [1, 2];
-/** Two servers, and a pod that uploads. */
+/** Pods 1 and 2 are servers, and pod 3 runs the client. */
 const PODS = [...SERVERS, 3];
-/** $1: the root of the image, $2: the volumes of this container, $3: its user; then the command. */
+/**
+ * Shell script that enters a container. Its arguments are the image root, the volume directory, the user and the
+ * command.
+ */
 const ENTER = `root=$1 own=$2 user=$3; shift 3
 mount --make-rprivate /; mount --bind "$root" "$root"; mount -o remount,bind,ro "$root"
 for each in srv/ciruela var/lib/ciruela etc/ciruela; do mount --bind "$own/$each" "$root/$each"; done
@@ -31,16 +34,16 @@ const running: ChildProcess[] = [];
 let folder = "";
 let root = "";
 
-/** Words of an instruction such as ENTRYPOINT. */
+/** Returns the argument list of a Containerfile instruction such as ENTRYPOINT. */
 function wordsOf(instruction: string): readonly string[] {
   const text = new RegExp(`^${instruction} .*?(\\[.*\\])$`, "m").exec(CONTAINERFILE)?.[1];
   return JSON.parse(text ?? "null") as readonly string[];
 }
 
-/** Of the headless service, which has the addresses of all servers. */
+/** Returns the DNS name of the headless service, which resolves to all servers. */
 const peerName = (): string => (configMap.data["peers.txt"] ?? "").trim();
 
-/** What the base of the image has: the libraries that its programs need, and folders to mount into. */
+/** Stands in for the base image by copying the required shared libraries and creating the mount points. */
 function layBase(): void {
   const native = `node_modules/@koromix/koffi-linux-${process.arch}/linux_${process.arch}/koffi.node`;
   for (const program of [process.execPath, native])
@@ -54,7 +57,7 @@ function layBase(): void {
   writeFileSync(join(root, "etc/hosts"), SERVERS.map((each) => `127.0.0.${each} ${peerName()}\n`).join(""));
 }
 
-/** A command in the network of the containers, which is none but its own. */
+/** Wraps a command so that it runs in the containers' isolated network namespace. */
 function inNetwork(words: readonly string[]): readonly string[] {
   return ["nsenter", `--target=${running[0]?.pid}`, "--net", ...words];
 }
@@ -114,7 +117,7 @@ const health = (): number | null => {
   return spawnSync(program, words).status;
 };
 
-test("two containers find each other by the name of their service, and pass an upload on", async () => {
+test("two containers discover each other through the service name and replicate an upload", async () => {
   expect(health()).toBe(1);
   for (const number of SERVERS) {
     const args = (server.args ?? []).map((word) => word.replace("$(NODE)", `node${number}`));
@@ -142,7 +145,7 @@ test("two containers find each other by the name of their service, and pass an u
     );
 });
 
-test("a client for which that name leads nowhere hears from both servers, too", () => {
+test("a client that cannot resolve the service name still gets confirmation from both servers", () => {
   const source = join(folder, "3/srv");
   const client = [process.execPath, "dist/adapters/cli/main.js", "sync", "--confirm", "all"];
   run(inNetwork([...client, "--append", `${source}:/site/other`, "127.0.0.1"]));

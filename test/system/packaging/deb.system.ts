@@ -1,6 +1,6 @@
 /**
- * The Debian package on a machine with systemd: installed, used, removed and purged. Needs root, and Debian's `systemd`,
- * `iproute2`, `adduser` and `debconf`. The system of the test stays as it is.
+ * Installs, uses, removes and purges the Debian package under systemd, in a sandbox that leaves the host unchanged.
+ * Requires root and the Debian packages `systemd`, `iproute2`, `adduser` and `debconf`.
  */
 import { execFileSync } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
@@ -11,7 +11,7 @@ import { newKeyPair } from "../../../adapters/keys/pair.ts";
 import { until } from "../../rig/process.ts";
 import { Machine } from "./machine.ts";
 
-const BUILD_MS = 900_000; // on a busy machine
+const BUILD_MS = 900_000; // Allows for a busy machine.
 const SERVICE = "ciruela-server";
 const INSTALL = "dpkg -i /root/ciruela.deb";
 let folder = "";
@@ -42,7 +42,7 @@ function sync(...more: readonly string[]): string {
   );
 }
 
-test("it installs a server that runs, with pages and a configuration", () => {
+test("installs a running server with its configuration, manual pages and shell completions", () => {
   machine.run(INSTALL);
   expect(machine.run("dpkg --verify ciruela")).toBe("");
   expect(machine.run(`systemctl is-enabled ${SERVICE}; systemctl is-active ${SERVICE}`)).toBe(
@@ -61,7 +61,7 @@ test("it installs a server that runs, with pages and a configuration", () => {
     expect(machine.run(`cat /usr/share/${file}`)).toContain(SERVICE);
 });
 
-test("the server takes uploads within the bounds of its unit, and links what has not changed", async () => {
+test("accepts uploads and hard-links unchanged files inside the systemd unit's sandbox", async () => {
   const keys = newKeyPair("test");
   machine.run("umask 077; cat > /root/key", keys.private);
   machine.run("cat >> /etc/ciruela/master.key", `${keys.public}\n`);
@@ -81,12 +81,12 @@ test("the server takes uploads within the bounds of its unit, and links what has
   expect(machine.run(`journalctl --unit ${SERVICE} --output cat`)).not.toMatch(/EPERM|disk_failed|SIGSYS/);
 });
 
-test("a first installation keeps versions, so that a rollback works", () => {
+test("retains old versions by default, so that rollback works after a fresh installation", () => {
   machine.run("ciruela rollback -i /root/key --confirm all -d /site/current 127.0.0.1 2>&1");
   expect(machine.run("cat /srv/ciruela/site/current/small")).toBe("1\n");
 });
 
-test("a reload with a wrong configuration fails, and the server goes on", () => {
+test("fails a reload with an invalid configuration and keeps the server running", () => {
   const file = "/etc/ciruela/configs/site.yaml";
   machine.run(`systemctl reload ${SERVICE}`);
   machine.run(`sed -i s/num-levels/levels/ ${file}`);
@@ -95,7 +95,7 @@ test("a reload with a wrong configuration fails, and the server goes on", () => 
   machine.run(`sed -i s/levels/num-levels/ ${file}; systemctl reload ${SERVICE}`);
 });
 
-test("images may be in a directory that the operator names, also below /home", () => {
+test("stores images under /home when a unit override allows it", () => {
   machine.run("mkdir /home/images; mount -t tmpfs tmpfs /home/images; chown ciruela: /home/images");
   machine.run(
     "sed 's|/srv/ciruela/site|/home/images|' /etc/ciruela/configs/site.yaml > /etc/ciruela/configs/home.yaml",
@@ -109,7 +109,7 @@ test("images may be in a directory that the operator names, also below /home", (
   machine.run(`rm /etc/ciruela/configs/home.yaml; systemctl restart ${SERVICE}`);
 });
 
-test("a server that hangs is restarted", async () => {
+test("the systemd watchdog restarts a hung server", async () => {
   const drop = `/run/systemd/system/${SERVICE}.service.d`;
   machine.run(`mkdir -p ${drop}; cat > ${drop}/soon.conf`, "[Service]\nWatchdogSec=2\n");
   machine.run(`systemctl daemon-reload; systemctl restart ${SERVICE}`);
@@ -124,7 +124,7 @@ test("a server that hangs is restarted", async () => {
   expect(page("/status/")).toContain('"images":1');
 });
 
-test("an upgrade restarts the server, and keeps changed files of the configuration", () => {
+test("an upgrade restarts the server and preserves local configuration changes", () => {
   const pid = machine.run(`systemctl show --value --property MainPID ${SERVICE}`);
   machine.run(`rm /etc/ciruela/server.yaml; ${INSTALL}`);
   expect(machine.succeeds("test -e /etc/ciruela/server.yaml")).toBe(false);
@@ -133,7 +133,7 @@ test("an upgrade restarts the server, and keeps changed files of the configurati
   expect(page("/status/")).toContain('"images":1');
 });
 
-test("removing it leaves configuration and data, purging it only data, unless that is to go too", () => {
+test("remove keeps configuration and data, and purge keeps the data unless delete-data is set", () => {
   const left = () =>
     machine.run(
       "ls -d /usr/lib/ciruela /usr/bin/ciruela* /etc/ciruela /etc/default/ciruela* /srv/ciruela/site/current /var/lib/ciruela/indexes 2>/dev/null || true",
@@ -149,6 +149,6 @@ test("removing it leaves configuration and data, purging it only data, unless th
   expect(page("/status/")).toContain('"images":1');
   machine.run("echo ciruela ciruela/delete-data boolean true | debconf-set-selections; dpkg --purge ciruela");
   expect(left()).toBe("");
-  expect(machine.run("ls -A /var/lib/ciruela")).toBe(""); // a mount point
+  expect(machine.run("ls -A /var/lib/ciruela")).toBe(""); // The directory itself remains, because it is a mount point.
   expect(machine.succeeds("ls -d /srv/ciruela 2>/dev/null")).toBe(false);
 });

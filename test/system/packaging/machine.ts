@@ -1,4 +1,7 @@
-/** A machine with systemd in namespaces, over a copy of this system. Needs root, and Debian's `systemd` and `iproute2`. */
+/**
+ * Boots systemd in namespaces on an overlay of the host's root file system, for testing the Debian package. Requires
+ * root and the Debian packages `systemd` and `iproute2`.
+ */
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -31,7 +34,7 @@ export class Machine {
     return machine;
   }
 
-  /** Runs a line of shell there as root, and gives what it prints. Throws when it fails. */
+  /** Runs a shell command as root in the sandbox and returns its stdout. Throws if the command fails. */
   run(line: string, input: string | Uint8Array = ""): string {
     const words = ["-t", String(this.#pid), "-a", "sh", "-ec", line];
     return execFileSync("nsenter", words, {
@@ -42,19 +45,20 @@ export class Machine {
     });
   }
 
-  /** Whether a line of shell succeeds there. */
+  /** Returns true if a shell command succeeds in the sandbox. */
   succeeds(line: string): boolean {
     return this.run(`if ${line}; then echo yes; fi`).endsWith("yes\n");
   }
 
   close(): void {
-    if (this.#pid !== 0) process.kill(this.#pid, "SIGKILL"); // all others of its namespace end with it
+    // Killing PID 1 also kills every other process in its namespace.
+    if (this.#pid !== 0) process.kill(this.#pid, "SIGKILL");
     this.#boot.kill("SIGKILL");
     removeGroups(basename(this.#folder));
     rmSync(this.#folder, { recursive: true, force: true });
   }
 
-  /** The process that has made the namespaces has one child: their first process. */
+  /** Returns true once systemd has booted. It is the only child of the process that created the namespaces. */
   #isUp(): boolean {
     if (this.#boot.exitCode !== null)
       throw new Error(`no machine: boot.sh ended with ${this.#boot.exitCode}`);
@@ -65,7 +69,7 @@ export class Machine {
   }
 }
 
-/** Empty control groups that systemd has left. */
+/** Removes the empty cgroups that systemd leaves behind. */
 function removeGroups(name: string): void {
   const folder = mkdtempSync(join(tmpdir(), "ciruela-groups-"));
   const lines = `mount -t cgroup2 cgroup2 ${folder}; find ${folder}/${name} -depth -type d -exec rmdir {} +`;
@@ -74,7 +78,7 @@ function removeGroups(name: string): void {
       execFileSync("unshare", ["--mount", "sh", "-ec", lines], { stdio: "ignore" });
       break;
     } catch {
-      execFileSync("sleep", ["0.1"]); // its processes are ending
+      execFileSync("sleep", ["0.1"]); // The cgroup's processes are still exiting, so retry.
     }
   }
   if (readdirSync(folder).length === 0) rmSync(folder, { recursive: true });

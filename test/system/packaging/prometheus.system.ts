@@ -1,4 +1,7 @@
-/** A real Prometheus reads real servers with our rules. Needs Debian's package `prometheus`, which has `promtool`. */
+/**
+ * Has a real Prometheus scrape real servers and evaluate our alert rules and dashboard queries. Requires the Debian
+ * package `prometheus`, which includes `promtool`.
+ */
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { writeFileSync } from "node:fs";
@@ -28,7 +31,7 @@ beforeAll(async () => {
     rule_files: [`${process.cwd()}/${ALERTS}`],
     scrape_configs: [job],
   };
-  writeFileSync(rig.path("prometheus.yml"), JSON.stringify(config)); // which is YAML, too
+  writeFileSync(rig.path("prometheus.yml"), JSON.stringify(config)); // JSON is valid YAML.
   const listen = `${NET}.9:${await freePort(`${NET}.9`)}`;
   api = `http://${listen}/api/v1`;
   prometheus = spawn(
@@ -40,7 +43,7 @@ beforeAll(async () => {
     ],
     { stdio: "ignore" },
   );
-  prometheus.on("error", () => {}); // without the package the first question fails
+  prometheus.on("error", () => {}); // If Prometheus is not installed, the first query fails instead.
 });
 afterAll(async () => {
   prometheus.kill();
@@ -57,7 +60,7 @@ async function ask(query: string): Promise<Answer> {
   return (await (await fetch(`${api}/query?query=${encodeURIComponent(query)}`)).json()) as Answer;
 }
 
-test("promtool finds nothing wrong with the metrics of a server", async () => {
+test("a server's metrics pass promtool's checks", async () => {
   const page = await fetch(`http://${rig.addressOf(1)}:${rig.port}/metrics`);
   const text = await page.text();
   writeFileSync(rig.path("metrics"), text);
@@ -65,16 +68,16 @@ test("promtool finds nothing wrong with the metrics of a server", async () => {
   expect(said).toBe("");
 });
 
-test("promtool accepts the alerts", () => {
+test("the alert rules pass promtool's checks", () => {
   expect(execFileSync("promtool", ["check", "rules", ALERTS], { encoding: "utf8" })).toContain("SUCCESS");
 });
 
-test("Prometheus reads both servers, and answers each expression of the alerts and the dashboard", async () => {
+test("Prometheus scrapes both servers and evaluates every alert and dashboard expression without error", async () => {
   await until("both are read", async () => {
     try {
       return (await ask('up{job="ciruela"} == 1')).data.result.length === 2;
     } catch {
-      return false; // it starts
+      return false; // Prometheus is still starting.
     }
   });
   const lists = /^label_values\((.*), \w+\)$/;
@@ -96,7 +99,7 @@ test("Prometheus reads both servers, and answers each expression of the alerts a
   );
 });
 
-/** The alerts whose expressions hold now, each with its server. */
+/** Returns the name and instance of each alert whose expression is currently true. */
 async function raised(): Promise<readonly string[]> {
   const all = alertRules().map(async ({ alert, expr }) => {
     const result = (await ask(expr)).data.result as readonly { metric: { instance?: string } }[];
@@ -105,12 +108,12 @@ async function raised(): Promise<readonly string[]> {
   return (await Promise.all(all)).flat();
 }
 
-test("one alert is raised for a server that lacks an image: for the cause where it knows one. None while all have all", async () => {
+test("raises one alert for a server that is missing an image, preferring the known cause, and none when all are up to date", async () => {
   const SOON = { timeout: 60_000 };
   const second = `${rig.addressOf(2)}:${rig.port}`;
   await until("both have it", async () => (await ask("ciruela_images == 1")).data.result.length === 2);
   await expect.poll(raised, SOON).toEqual([]);
-  // The second one does not know the key any more.
+  // Remove the upload key from the second server, so that it rejects the next upload.
   await rig.stop(2);
   const keyFile = rig.path("server-2", "config/master.key");
   writeFileSync(keyFile, "");
@@ -126,7 +129,7 @@ test("one alert is raised for a server that lacks an image: for the cause where 
   );
   expect(other.stderr).toContain(`rejected by ${rig.addressOf(2)}`);
   await expect.poll(raised, SOON).toEqual([`CiruelaProblem ${second}`]);
-  // With the key it is only slow.
+  // With the key restored, the server has no problem to report and is merely behind.
   writeFileSync(keyFile, `${rig.publicKey}\n`);
   await expect.poll(raised, SOON).toEqual([`CiruelaServerBehind ${second}`]);
   await expect.poll(async () => (await ask("ciruela_paths_behind == 1")).data.result, SOON).toHaveLength(1);

@@ -1,12 +1,15 @@
-/** The unit as systemd reads it. Needs Debian's package `systemd`, which does not have to run. */
+/**
+ * Checks the sandboxing of the systemd unit with `systemd-analyze`. Requires the Debian package `systemd`, which need
+ * not be running.
+ */
 import { execFileSync } from "node:child_process";
 import { expect, test } from "vitest";
 
 const UNIT = "packaging/ciruela-server.service";
-/** Of 10, which is a service that may do all. */
+/** Limit for systemd's exposure score, on a scale where 10 means no sandboxing at all. */
 const EXPOSURE_MAX = 2;
 
-test("the service is shut off from the rest of the machine", () => {
+test("the unit's exposure score from systemd-analyze is below the limit", () => {
   const said = execFileSync("systemd-analyze", ["security", "--offline=yes", "--no-pager", UNIT], {
     encoding: "utf8",
   });

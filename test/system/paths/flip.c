@@ -1,4 +1,4 @@
-/* Swaps two names so many times: `flip A B TIMES`. */
+/* Atomically exchanges two paths a given number of times. Usage: `flip A B TIMES`. */
 #define _GNU_SOURCE
 #include <fcntl.h>
 #include <stdio.h>

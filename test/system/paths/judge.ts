@@ -1,37 +1,41 @@
 /**
- * Judges every path of a trace of `strace -f -y`: where it led, and how it was given. strace resolves descriptors by
- * itself (`30</real/path>`), so that a link that was followed shows in what an open answered.
+ * Checks the output of `strace -f -y` for file accesses that leave a server's directories or that could follow a
+ * symlink.
+ *
+ * Inside its own directories, a server must address each file as a single name relative to an open directory
+ * descriptor. strace prints the real path of every descriptor (`30</real/path>`), so the result of an open reveals
+ * whether it followed a symlink.
  */
 import { basename, dirname } from "node:path";
 
 const OPENING = new Set(["openat", "openat2", "open", "creat"]);
-/** Calls that take a held directory and a name, and change what is there; of `linkat` and renames both places count. */
+/** Calls that modify a name relative to a directory descriptor. For links and renames, both locations are checked. */
 const AT_NAME = new Set(["mkdirat", "mknodat", "unlinkat", "symlinkat", "linkat", "renameat", "renameat2"]);
-/** Calls that change an open file. */
+/** Calls that modify a file through its descriptor. */
 const ON_FILE = new Set(["pwrite64", "ftruncate", "fchmod", "fchown", "fallocate", "fsetxattr", "write"]);
 const BY_PATH = new Set(
   "mkdir rmdir unlink rename link symlink mknod truncate chmod lchown chown utime utimes setxattr chdir".split(
     " ",
   ),
 );
-/** Look, and change nothing. */
+/** Calls that only read metadata. */
 const LOOKING = new Set(
   "statx newfstatat stat lstat access faccessat faccessat2 readlink readlinkat statfs".split(" "),
 );
-/** What strace is asked for. */
+/** The system calls that strace must trace for this check. */
 export const JUDGED = ["%file", ...ON_FILE, "utimensat"];
 
 export type Realm = {
-  /** What a server may change, and opens through held directories alone. */
+  /** Directories that the server may modify. It must access their contents only through directory descriptors. */
   readonly own: readonly string[];
-  /** One of its own: a call that follows no link may name what lies directly in it by a path. */
+  /** The database directory. Calls that do not follow symlinks may address its direct children by full path. */
   readonly database?: string;
-  /** What it may read by path: its program, its configuration, the system's libraries. */
+  /** Paths that the server may read directly: its program, its configuration and system libraries. */
   readonly read: readonly string[];
 };
 export type Judgement = {
   readonly complaints: readonly string[];
-  /** Calls that opened or changed something in its own directories. */
+  /** Number of calls that opened or modified something in the server's own directories. */
   readonly judged: number;
 };
 
@@ -65,11 +69,12 @@ function complaintOf(
   if (OPENING.has(call)) return complaintOfOpen(call, given, opened, realm);
   if (AT_NAME.has(call)) {
     for (const { dir, name } of placesOf(given)) {
-      // The source of a link is an open file.
+      // A `/proc/self/fd` path names an open file as the source of a hard link, so check that file's real path.
       const fd = /^\/proc\/self\/fd\/(\d+)$/.exec(name)?.[1];
       const target = fd === undefined ? dir : (held.get(fd) ?? "what nobody opened");
       if (!isWithin(target, realm.own)) return `changes ${target}`;
-      const isOpenFile = name === "" && given.endsWith("AT_EMPTY_PATH"); // the source of a link, by its descriptor
+      // With AT_EMPTY_PATH, the descriptor itself is the source of the hard link.
+      const isOpenFile = name === "" && given.endsWith("AT_EMPTY_PATH");
       if (fd === undefined && !isOpenFile && !isName(name))
         return `${name} is more than a name in a held directory`;
     }
@@ -77,7 +82,7 @@ function complaintOf(
   }
   if (ON_FILE.has(call) || call === "utimensat") {
     const file = /^\d+<(.*?)>/.exec(given)?.[1] ?? given;
-    if (!file.startsWith("/")) return null; // a pipe, a socket, an event
+    if (!file.startsWith("/")) return null; // Ignore pipes, sockets and event descriptors.
     return isWithin(file, realm.own) ? null : `changes ${file}`;
   }
   if (BY_PATH.has(call)) return "changes by a path";
@@ -85,7 +90,10 @@ function complaintOf(
   return null;
 }
 
-/** The database itself is opened by its path, so that path and one name lead no further than a name in the held directory. */
+/**
+ * Returns true if a call names only direct children of the database and follows no symlink. The database is itself
+ * opened by path, so this is as safe as using its descriptor.
+ */
 function isInDatabase(call: string, given: string, { database }: Realm): boolean {
   const paths = [...given.matchAll(/"([^"]*)"/g)].map(([, path = ""]) => path);
   const isDirect = (path: string): boolean => dirname(path) === database && isName(basename(path));
@@ -93,7 +101,10 @@ function isInDatabase(call: string, given: string, { database }: Realm): boolean
   return followsNone && paths.length > 0 && paths.every(isDirect);
 }
 
-/** An open in its own directories: one name in a held directory, no link followed, and what it answered is there. */
+/**
+ * Checks an open call. In the server's own directories, it must use O_NOFOLLOW and a single name relative to a
+ * descriptor.
+ */
 function complaintOfOpen(call: string, given: string, opened: string | null, realm: Realm): string | null {
   const [place] = placesOf(given);
   const target = opened ?? (place === undefined ? given : join(place.dir, place.name));
@@ -104,7 +115,7 @@ function complaintOfOpen(call: string, given: string, opened: string | null, rea
     return opened === null || isWithin(target, realm.read) ? null : `reads ${target}`;
   }
   if (call !== "openat" || place === undefined) return "opens by a path";
-  const again = /^(?:\/proc\/self\/fd\/\d+|\.)$/.test(place.name); // a held directory once more
+  const again = /^(?:\/proc\/self\/fd\/\d+|\.)$/.test(place.name); // The call reopens a directory that is already open.
   if (again || realm.own.includes(place.name)) return writes ? `opens ${target} to write` : null;
   if (!isName(place.name)) return `opens ${place.name} by a path`;
   if (!given.includes("O_NOFOLLOW")) return "follows a link";
@@ -120,7 +131,7 @@ function complaintOfLook(call: string, given: string, realm: Realm): string | nu
 type Place = { readonly dir: string; readonly name: string };
 
 function placesOf(given: string): readonly Place[] {
-  // The target of a symlink comes first and leads nowhere yet.
+  // Match only descriptor and name pairs. This skips a new symlink's target, which the call does not resolve.
   return [...given.matchAll(/(?:\d+|AT_FDCWD)<([^>]*)>, "((?:[^"\\]|\\.)*)"/g)].map(
     ([, dir = "", name = ""]) => ({
       dir,

@@ -1,7 +1,7 @@
 /**
- * Every path that a server opens or changes, seen by strace from its first instruction: through a start, uploads, a
- * replace, an edit, a removal, and with links planted where it will walk. What it changes lies below its base directory
- * or its database, and is named there by one component in a held directory. Needs strace.
+ * Uses strace to check every path that a server opens or modifies during start-up, uploads, a replace, an edit and a
+ * removal, with symlinks placed in its way. The server may modify only its base directory and its database, and must
+ * address each file there as a single name relative to a directory descriptor. Requires root and strace.
  */
 import { spawn, spawnSync } from "node:child_process";
 import {
@@ -28,7 +28,7 @@ import { CLEAN } from "../rig/stories.ts";
 import { JUDGED, judge, type Realm } from "./judge.ts";
 
 const CALLS_MIN = 200;
-const REMOVED_MS_MAX = 60_000; // two looks are ten seconds apart
+const REMOVED_MS_MAX = 60_000; // Auto-clean needs two passes, ten seconds apart.
 const PROGRAM = fileURLToPath(new URL("../../..", import.meta.url)).replace(/\/$/, "");
 const SYSTEM = ["/usr", "/lib", "/lib64", "/etc", "/proc", "/sys", "/dev/null"];
 
@@ -66,7 +66,7 @@ async function client(...args: readonly string[]): Promise<void> {
   if (ended.status !== 0) throw new Error(`${args.join(" ")}: ${ended.stdout}${ended.stderr}`);
 }
 
-test("a server opens and changes only what is its own, one name at a time", {
+test("a server stays inside its own directories and never follows symlinks in them", {
   timeout: 180_000,
 }, async () => {
   rig.configure(1, [], { site: { more: CLEAN } });
@@ -87,7 +87,7 @@ test("a server opens and changes only what is its own, one name at a time", {
   symlinkSync("../../../..", join(young, "in/up"));
   symlinkSync(outside, join(young, "out"));
   await client("sync", "--append", `${old}:/site/current`);
-  // Somebody on this machine puts links where a directory and a file were: the replace wants to reuse both.
+  // Simulate a local user who swaps a directory and a file for symlinks. The next upload will try to reuse both.
   renameSync(join(site, "current/in"), join(outside, "in"));
   symlinkSync(join(outside, "in"), join(site, "current/in"));
   renameSync(join(site, "current/same"), join(outside, "same"));
@@ -101,7 +101,8 @@ test("a server opens and changes only what is its own, one name at a time", {
   await until("the older one is removed", () => !existsSync(join(site, "current")), REMOVED_MS_MAX);
   await rig.stop(1);
 
-  // The first start after a build also stores its compiled code: `test/adapters/code-cache.test.ts` has the rules of that folder.
+  // Ignore writes to the compiled-code cache on the first start after a build. `test/adapters/code-cache.test.ts`
+  // covers them.
   const calls = readFileSync(trace, "utf8").split("\n");
   const seen = calls.filter((call) => !call.includes(`${PROGRAM}/dist/cache`)).join("\n");
   const { complaints, judged } = judge(seen, realm());
@@ -109,7 +110,7 @@ test("a server opens and changes only what is its own, one name at a time", {
   expect(complaints).toEqual([]);
   expect(judged).toBeGreaterThan(CALLS_MIN);
   expect(listed(outside)).toBe(before);
-  // Were its database not its own, that would be seen.
+  // Control: the checker must find violations if the database is not among the allowed directories.
   const {
     own: [base = ""],
     read,
@@ -117,44 +118,58 @@ test("a server opens and changes only what is its own, one name at a time", {
   expect(judge(seen, { own: [base], read }).complaints.length).toBeGreaterThan(0);
 });
 
-/** Each does one thing that a server must not do, and what is said of it. */
+/**
+ * Forbidden accesses for testing the checker: a description, the expected violation and Python code that performs it.
+ */
 const FORBIDDEN: readonly (readonly [what: string, complaint: RegExp, python: string])[] = [
   [
-    "write outside",
+    "create a file outside its directories",
     /^opens \S*ciruela-outside\S* to write/,
     "os.open(outside + '/new', os.O_CREAT | os.O_WRONLY)",
   ],
   [
-    "remove outside",
+    "delete a file outside its directories",
     /^changes \S*ciruela-outside/,
     "os.unlink('secret', dir_fd=os.open(outside, os.O_RDONLY))",
   ],
-  ["read outside", /^reads \S*ciruela-outside/, "os.open(outside + '/secret', os.O_RDONLY)"],
-  ["follow a link out", /^leads to \S*ciruela-outside/, "os.open('link', os.O_RDONLY, dir_fd=base)"],
-  ["walk up", /^leads to /, "os.open('..', os.O_RDONLY | os.O_NOFOLLOW, dir_fd=base)"],
-  ["open by a path", /^opens \S* by a path/, "os.open(site + '/file', os.O_RDONLY | os.O_NOFOLLOW)"],
   [
-    "open two names",
+    "read a file outside its directories",
+    /^reads \S*ciruela-outside/,
+    "os.open(outside + '/secret', os.O_RDONLY)",
+  ],
+  [
+    "follow a symlink that leads outside",
+    /^leads to \S*ciruela-outside/,
+    "os.open('link', os.O_RDONLY, dir_fd=base)",
+  ],
+  ["open the parent directory", /^leads to /, "os.open('..', os.O_RDONLY | os.O_NOFOLLOW, dir_fd=base)"],
+  [
+    "open a file by absolute path",
+    /^opens \S* by a path/,
+    "os.open(site + '/file', os.O_RDONLY | os.O_NOFOLLOW)",
+  ],
+  [
+    "open a path with two components",
     /^opens in\/file by a path/,
     "os.open('in/file', os.O_RDONLY | os.O_NOFOLLOW, dir_fd=base)",
   ],
-  ["follow a link in its database", /by a path/, "os.open(database + '/file', os.O_RDONLY)"],
+  ["open a database file without O_NOFOLLOW", /by a path/, "os.open(database + '/file', os.O_RDONLY)"],
   [
-    "open two names in its database",
+    "open a nested database file by absolute path",
     /by a path/,
     "os.open(database + '/in/file', os.O_RDONLY | os.O_NOFOLLOW)",
   ],
-  ["open and follow", /^follows a link/, "os.open('file', os.O_RDONLY, dir_fd=base)"],
-  ["change by a path", /^changes by a path/, "os.mkdir(site + '/made')"],
-  ["look by a path", /by a path/, "os.lstat(site + '/in/file')"],
+  ["open a file without O_NOFOLLOW", /^follows a link/, "os.open('file', os.O_RDONLY, dir_fd=base)"],
+  ["create a directory by absolute path", /^changes by a path/, "os.mkdir(site + '/made')"],
+  ["stat a file by absolute path", /by a path/, "os.lstat(site + '/in/file')"],
   [
-    "link what is outside",
+    "hard-link a file from outside its directories",
     /^changes \S*ciruela-outside/,
     "os.link('/proc/self/fd/%d' % os.open(outside + '/secret', os.O_RDONLY), 'linked', dst_dir_fd=base, follow_symlinks=True)",
   ],
 ];
 
-test.each(FORBIDDEN)("it would be seen to %s", (_, complaint, python) => {
+test.each(FORBIDDEN)("the checker detects an attempt to %s", (_, complaint, python) => {
   const own = mkdtempSync(rig.path("control-"));
   const site = realpathSync(own);
   const database = realpathSync(mkdtempSync(rig.path("control-")));
@@ -187,7 +202,7 @@ test.each(FORBIDDEN)("it would be seen to %s", (_, complaint, python) => {
   expect(complaints.at(-1)).toMatch(complaint);
 });
 
-/** Names, sizes and times of a folder. */
+/** Lists every entry under a directory with its size, mode, link count and timestamps. */
 function listed(folder: string): string {
   return spawnSync("find", [folder, "-printf", "%p %s %m %n %T@ %C@\n"], { encoding: "utf8" }).stdout;
 }

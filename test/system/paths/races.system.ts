@@ -1,6 +1,7 @@
 /**
- * A million times a folder on the way to an image becomes a link to a place outside, and a folder again, while images are
- * stored and deleted below it: nothing outside is written, made or deleted, whatever the moment. Needs Debian's gcc.
+ * Swaps an image's parent directory with a symlink a million times while images are stored and deleted under it.
+ * Whatever the timing, nothing at the symlink's target may be created, modified or deleted. Requires root and the
+ * Debian package gcc.
  */
 import { execFileSync, spawn } from "node:child_process";
 import {
@@ -20,10 +21,10 @@ import { placeAt, plant, realWorld, started, run, seal, upload } from "../../sto
 import { expectNeeds } from "../rig/needs.ts";
 
 const FLIPS = 1_000_000;
-const IN_MEMORY = "/dev/shm"; // names are swapped fastest there
+const IN_MEMORY = "/dev/shm"; // Renames are fastest on tmpfs.
 const SOURCE = new URL("flip.c", import.meta.url).pathname;
 
-test("BF4 a million swaps of a parent for a link: no byte outside of the base", {
+test("BF4 writes nothing outside the base directory while a parent is repeatedly swapped with a symlink", {
   timeout: 300_000,
 }, async () => {
   expectNeeds("cc");

@@ -1,8 +1,8 @@
 /*
- * Stands in front of the C library (LD_PRELOAD): everything that makes bytes last does nothing, and says that it has.
+ * An LD_PRELOAD library that turns fsync, fdatasync, syncfs and sync into no-ops that report success.
  *
- * A program may also look the C library up by its name and ask it directly: it is given everything that is loaded
- * instead, where what stands here comes first.
+ * A program could bypass it by calling dlopen("libc.so.6"). So dlopen returns the global symbol table for that name
+ * instead, in which these definitions take precedence.
  */
 #define _GNU_SOURCE
 #include <dlfcn.h>

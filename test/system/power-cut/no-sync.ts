@@ -1,8 +1,11 @@
+/**
+ * Builds `no-sync.c`, which disables sync calls. The power-cut test uses it to prove that it can detect lost writes.
+ */
 import { execFileSync } from "node:child_process";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 
-/** Compiles the library that makes syncs do nothing; where it is. */
+/** Compiles the preload library into the given directory and returns its path. */
 export function buildNoSync(folder: string): string {
   const library = join(folder, "no-sync.so");
   const source = fileURLToPath(new URL("no-sync.c", import.meta.url));

@@ -1,8 +1,9 @@
 /**
- * The power is cut under real servers on a real ext4: the server is killed before each system call that changes its disk,
- * and at that moment the disk loses what was not made to last, once with the names that it had in memory and once
- * without. What is there afterwards is said by `check.py`, which shares nothing with the server, before and after the
- * server has started again, alone and until its disk is at rest; and once more, after which nothing may be different.
+ * Crash-consistency test on real ext4. For each system call that modifies the disk, it kills the server just before
+ * that call and discards all unsynced data, once with and once without committing the journal.
+ *
+ * `check.py`, which shares no code with the server, inspects the disk three times: after the cut, after a restart
+ * without clients or peers, and after a second restart, which must change nothing.
  */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import type { Journal } from "../rig/disk.ts";
@@ -17,10 +18,13 @@ import { type Story, STORIES } from "../rig/stories.ts";
 import { inTurn } from "../rig/turns.ts";
 import { buildNoSync } from "./no-sync.ts";
 
-const WORKERS = 6; // most of a story is waiting
+const WORKERS = 6; // Scenarios spend most of their time waiting, so many can run in parallel.
 const CUTS_MIN = 300;
 
-type Cut = { /** Null: after the last call. */ readonly place: Place | null; readonly journal: Journal };
+type Cut = {
+  /** The call to cut before, or null to cut after the last call. */ readonly place: Place | null;
+  readonly journal: Journal;
+};
 type Outcome = { readonly reached: boolean; readonly wrong: readonly string[] };
 
 let scene: Scene;
@@ -33,33 +37,40 @@ beforeAll(async () => {
 }, 300_000);
 afterAll(() => scene.close());
 
-test.each(STORIES)("the $name, cut before every call", { timeout: 3_600_000 }, async (story) => {
-  const places = (await placesOf(scene, story)).filter(({ call, creates }) => call !== "openat" || creates);
-  const todo: Cut[] = [];
-  for (const place of [...places, null]) todo.push({ place, journal: "lost" }, { place, journal: "written" });
-  const failures: string[] = [];
-  const unreached: string[] = [];
-  await inTurn(todo, WORKERS, async ({ place, journal }, worker) => {
-    const name = `${story.name}, ${place === null ? "at its end" : `before ${place.text}`}, journal ${journal}`;
-    const { reached, wrong } = await cutAt(story, worker + 1, { place, journal });
-    if (reached) cuts += 1;
-    else unreached.push(name);
-    failures.push(...wrong.map((what) => `${name}: ${what}`));
-    for (const what of wrong) process.stdout.write(`${name}: ${what}\n`);
-  });
-  rows.push(`| ${story.name} | ${places.length} | ${todo.length - unreached.length} | ${failures.length} |`);
-  process.stdout.write(`${rows.at(-1)}\n`);
-  expect(failures).toEqual([]);
-  expect(unreached).toEqual([]);
-});
+test.each(STORIES)(
+  "the $name scenario survives a power cut before each system call",
+  { timeout: 3_600_000 },
+  async (story) => {
+    const places = (await placesOf(scene, story)).filter(({ call, creates }) => call !== "openat" || creates);
+    const todo: Cut[] = [];
+    for (const place of [...places, null])
+      todo.push({ place, journal: "lost" }, { place, journal: "written" });
+    const failures: string[] = [];
+    const unreached: string[] = [];
+    await inTurn(todo, WORKERS, async ({ place, journal }, worker) => {
+      const name = `${story.name}, ${place === null ? "at its end" : `before ${place.text}`}, journal ${journal}`;
+      const { reached, wrong } = await cutAt(story, worker + 1, { place, journal });
+      if (reached) cuts += 1;
+      else unreached.push(name);
+      failures.push(...wrong.map((what) => `${name}: ${what}`));
+      for (const what of wrong) process.stdout.write(`${name}: ${what}\n`);
+    });
+    rows.push(
+      `| ${story.name} | ${places.length} | ${todo.length - unreached.length} | ${failures.length} |`,
+    );
+    process.stdout.write(`${rows.at(-1)}\n`);
+    expect(failures).toEqual([]);
+    expect(unreached).toEqual([]);
+  },
+);
 
-test("there were enough cuts", () => {
+test("the scenarios together cover the minimum number of power cuts", () => {
   const head = ["| Story | Calls | Cuts | Violations |", "| --- | --- | --- | --- |"];
   process.stdout.write(`${[...head, ...rows].join("\n")}\n`);
   expect(cuts).toBeGreaterThanOrEqual(CUTS_MIN);
 });
 
-test("a disk whose syncs do nothing is found out", { timeout: 300_000 }, async () => {
+test("detects a lost upload when sync calls are disabled", { timeout: 300_000 }, async () => {
   const library = buildNoSync(scene.folder);
   for (const story of STORIES.filter(({ name }) => name === "upload" || name === "replace")) {
     const { told, wrong } = await tell(story, 1, "lost", null, library);
@@ -68,7 +79,7 @@ test("a disk whose syncs do nothing is found out", { timeout: 300_000 }, async (
   }
 });
 
-/** Some calls come in another order once in a while: then the place is tried again. */
+/** Attempts per cut. The order of system calls varies slightly between runs, so a run can miss the targeted call. */
 const TRIES = 4;
 
 async function cutAt(story: Story, host: number, { place, journal }: Cut): Promise<Outcome> {
@@ -78,7 +89,7 @@ async function cutAt(story: Story, host: number, { place, journal }: Cut): Promi
   }
 }
 
-/** The story with a cut, and what is there afterwards. */
+/** Runs a scenario with a power cut, restarts the server twice, and returns the disk states and any violations. */
 async function tell(
   story: Story,
   host: number,

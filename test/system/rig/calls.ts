@@ -1,9 +1,14 @@
 /**
- * System calls of a server, as strace shows them: which there are below its disk, and how one of them is named to strace
- * again. strace counts each call's own name, in each thread, so that a point is a name and a number.
+ * Parses strace output to find the system calls that a server makes on its disk.
+ *
+ * A call is identified by its name and its ordinal, because strace counts each system call separately in each thread
+ * when it injects a fault.
  */
 
-/** System calls that change what is on a disk, or make it last; `openat` does when it creates. */
+/**
+ * System calls that modify the disk or make changes durable. `openat` is not listed, because it does so only with
+ * O_CREAT.
+ */
 export const CHANGING = [
   "pwrite64",
   "ftruncate",
@@ -15,11 +20,11 @@ export const CHANGING = [
   "mkdirat",
   "linkat",
   "symlinkat",
-  "renameat", // what the C library makes of a renameat2 without flags
+  "renameat", // libc issues this call for a `renameat2` without flags.
   "renameat2",
   "unlinkat",
 ] as const;
-/** The same by path: the server has none of them, and whoever finds one wants to see it. */
+/** Path-based system calls, which the server must never use. We trace them so that any use is detected. */
 export const BY_PATH = [
   "open",
   "creat",
@@ -33,18 +38,18 @@ export const BY_PATH = [
   "chmod",
 ] as const;
 
-/** Calls that take a held directory and a name in it. */
+/** Calls that take a directory descriptor and a name relative to it. */
 const NAMING = new Set(["openat", "mkdirat", "linkat", "symlinkat", "renameat", "renameat2", "unlinkat"]);
 
 export type Point = { readonly call: string; readonly nth: number };
 export type Call = Point & {
-  /** Of `openat`: it makes the file. Every other call of `CHANGING` changes something. */
+  /** True for an `openat` that creates a file. */
   readonly creates: boolean;
-  /** For people: the call and its paths, without the parts that are drawn anew in each run. */
+  /** A readable description of the call and its paths, with placeholders for the parts that vary between runs. */
   readonly text: string;
 };
 
-/** The calls of a trace of `strace -y` that name something below a folder, in their order. */
+/** Returns the calls in an `strace -y` trace that refer to a path under `root`, in order. */
 export function callsOf(trace: string, root: string): readonly Call[] {
   const counts = new Map<string, number>();
   const out: Call[] = [];
@@ -60,7 +65,7 @@ export function callsOf(trace: string, root: string): readonly Call[] {
   return out;
 }
 
-/** The last call that a killed server had begun, or the one that was made to fail. */
+/** Returns the call at which the server was killed or an error was injected, or null if there is none. */
 export function hit(trace: string, root: string): Call | null {
   const lines = trace.split("\n");
   const at = lines.findLastIndex(
@@ -69,7 +74,7 @@ export function hit(trace: string, root: string): Call | null {
   return at < 0 ? null : (callsOf(lines.slice(0, at + 1).join("\n"), root).at(-1) ?? null);
 }
 
-/** Directories that calls are relative to, below a folder. */
+/** Returns the directories under `root` that `openat` calls used as their base. */
 export function directoriesOf(trace: string, root: string): ReadonlySet<string> {
   const out = new Set<string>();
   for (const [, path = ""] of trace.matchAll(/\bopenat\(\d+<([^>]*)>/g)) {
@@ -78,10 +83,11 @@ export function directoriesOf(trace: string, root: string): ReadonlySet<string> 
   return out;
 }
 
-/** A held directory with the name in it that follows, or a descriptor alone. */
+/** Formats a call's paths. Each is a descriptor's path, joined with the following name if the call takes one. */
 function pathsOf(call: string, args: string, root: string): string {
   const parts: string[] = [];
-  const given = args.slice(0, args.lastIndexOf(" = ")); // without a descriptor that it answers
+  // Drop the return value, which may be a descriptor with its own path.
+  const given = args.slice(0, args.lastIndexOf(" = "));
   for (const [, dir = "", name] of given.matchAll(/<([^>]*)>(?:, "([^"]*)")?/g)) {
     if (!dir.startsWith(root)) continue;
     parts.push(plain(name === undefined || !NAMING.has(call) ? dir : `${dir}/${name}`, root));

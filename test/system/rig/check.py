@@ -1,16 +1,16 @@
 """
-What a disk holds, said by a program that shares nothing with the server: states, promises and floors of a database, and
-of each image directory the id that follows from its tree. Nothing is changed.
+Independent, read-only checker of a server's disk, which shares no code with the server. It decodes the state files,
+upload records ("promised") and floor files in the database, and computes the image ID of each image directory.
 
-    check.py --tree DIRECTORY          prints the image id of any tree
+    check.py --tree DIRECTORY          prints the image ID of a directory tree
     check.py DATABASE IMAGES KEY       prints one JSON object:
 
-    {"paths": {"/key/name": {"state": ID, "promised": ID, "floor": [TIMESTAMP, ID], "published": the same,
+    {"paths": {"/key/name": {"state": ID, "promised": ID, "floor": [TIMESTAMP, ID], "published": [TIMESTAMP, ID],
                              "tree": ID, "signed": {ID: TIMESTAMP of its newest signature}}},
-     "wrong": ["what is there and is not what its name says", ...],
-     "left": ["temporary names", ...]}
+     "wrong": ["descriptions of corrupt or invalid files", ...],
+     "left": ["leftover temporary files", ...]}
 
-Formats: index text and order from the index format, state files from the storage format.
+The index text and its ordering follow the index format specification, and state files follow the storage format.
 """
 
 import hashlib
@@ -20,7 +20,7 @@ import stat
 import sys
 
 BLOCK = 32768
-STATE, PROMISE, FLOOR = ".state", ".new.state", ".floor"
+STATE, UPLOAD_RECORD, FLOOR = ".state", ".new.state", ".floor"
 
 
 def blake(data):
@@ -34,7 +34,7 @@ def escaped(name):
 
 
 def lines_of(path, shown):
-    """Body lines of the index of a tree: its directory, its files and links, then each inner directory."""
+    """Yields the index lines of a tree: the directory itself, its files and symlinks, then each subdirectory."""
     yield shown or b"/"
     inner = []
     for name in sorted(os.listdir(path)):
@@ -61,7 +61,7 @@ def tree_id(path):
 
 
 class Cbor:
-    """Numbers, byte strings, texts, arrays, maps and booleans, of definite length."""
+    """Minimal CBOR decoder for integers, strings, arrays, maps and booleans. Supports only definite lengths."""
 
     def __init__(self, data):
         self.data, self.at = data, 0
@@ -111,23 +111,23 @@ def remember(seen, kind, value):
     seen["signed"][image] = max(newest, seen["signed"].get(image, 0))
 
 
-def look(database, images, key):
+def inspect_disk(database, images, key):
     paths, wrong, left = {}, [], []
 
     def own(path):
         return paths.setdefault(path, dict(state=None, promised=None, floor=None, published=None, tree=None, signed={}))
 
-    for folder, folders, files in os.walk(os.path.join(database, "signatures", key)):
-        prefix = os.path.relpath(folder, os.path.join(database, "signatures"))
+    for directory, subdirectories, files in os.walk(os.path.join(database, "signatures", key)):
+        prefix = os.path.relpath(directory, os.path.join(database, "signatures"))
         for name in sorted(files):
-            path = os.path.join(folder, name)
+            path = os.path.join(directory, name)
             if name.startswith("."):
                 left.append(os.path.relpath(path, database))
                 continue
             try:
                 value = Cbor.whole(read(path))
-                if name.endswith(PROMISE):
-                    remember(own("/%s/%s" % (prefix, name[: -len(PROMISE)])), "promised", value)
+                if name.endswith(UPLOAD_RECORD):
+                    remember(own("/%s/%s" % (prefix, name[: -len(UPLOAD_RECORD)])), "promised", value)
                 elif name.endswith(STATE):
                     remember(own("/%s/%s" % (prefix, name[: -len(STATE)])), "state", value)
                 elif name.endswith(FLOOR):
@@ -138,11 +138,11 @@ def look(database, images, key):
                         here["published"] = [value["published"], value["published_image"].hex()]
                 if name.endswith(STATE) and not value["signatures"]:
                     wrong.append("%s has no signature" % path)
-            except Exception as error:  # whatever it is, the file is not what its name says
+            except Exception as error:  # Any decoding error means that the file is corrupt.
                 wrong.append("%s: %r" % (path, error))
-    for folder, folders, files in os.walk(os.path.join(database, "indexes")):
+    for directory, subdirectories, files in os.walk(os.path.join(database, "indexes")):
         for name in sorted(files):
-            path = os.path.join(folder, name)
+            path = os.path.join(directory, name)
             if name.startswith("."):
                 left.append(os.path.relpath(path, database))
                 continue
@@ -165,4 +165,4 @@ if __name__ == "__main__":
     if sys.argv[1] == "--tree":
         print(tree_id(os.fsencode(sys.argv[2])))
     else:
-        json.dump(look(*sys.argv[1:4]), sys.stdout)
+        json.dump(inspect_disk(*sys.argv[1:4]), sys.stdout)

@@ -1,10 +1,10 @@
 """
-Cuts the power of a mounted file system: from here on nothing reaches its disk.
+Simulates a power cut by shutting down a mounted file system, so that no further writes reach its disk.
 
     cut.py MOUNT_POINT lost|written
 
-`lost`: what is only in memory, the journal included, never reaches it. `written`: the journal does first, with the names
-and sizes that it has, and not the bytes of files that nobody synced. After a power cut a disk may show either.
+`lost` discards everything that is only in memory, including the journal. `written` first flushes the journal, which
+preserves names and sizes but not unsynced file data. A real power cut can leave either state.
 """
 
 import fcntl
@@ -15,5 +15,5 @@ import sys
 FS_IOC_SHUTDOWN = 0x8004587D
 FLAGS = {"written": 1, "lost": 2}
 
-folder = os.open(sys.argv[1], os.O_RDONLY | os.O_DIRECTORY)
-fcntl.ioctl(folder, FS_IOC_SHUTDOWN, struct.pack("I", FLAGS[sys.argv[2]]))
+directory = os.open(sys.argv[1], os.O_RDONLY | os.O_DIRECTORY)
+fcntl.ioctl(directory, FS_IOC_SHUTDOWN, struct.pack("I", FLAGS[sys.argv[2]]))

@@ -1,26 +1,29 @@
-/** A file system of its own in a file, that can lose its power. Needs root, losetup, mkfs.ext4 and python3. */
+/**
+ * An ext4 file system in a loopback image file, on which tests can simulate a power cut. Requires root, losetup,
+ * mkfs.ext4 and python3.
+ */
 import { execFileSync } from "node:child_process";
 import { copyFileSync, mkdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 
-/** Nothing is written back by itself for five minutes, so that a cut loses all that was not synced. */
+/** Delays journal commits for five minutes, so that a power cut loses everything that was not explicitly synced. */
 const MOUNT_OPTIONS = "loop,commit=300,noatime";
-const IMAGE_MEGABYTES = 24; // unless it is said otherwise
-/** Debian's own: one that stands before it in PATH may be a script that is slow to begin. */
+const IMAGE_MEGABYTES = 24; // Default size of a disk image.
+/** Use Debian's interpreter directly, because the first `python3` on PATH may be a slow wrapper script. */
 const PYTHON = "/usr/bin/python3";
 
-/** What becomes of the journal when the power goes: see `cut.py`. */
+/** Whether the ext4 journal is lost or flushed at a power cut. See `cut.py`. */
 export type Journal = "lost" | "written";
 
 export type Disk = {
-  /** Where it is mounted. */
+  /** The mount point. */
   readonly root: string;
-  /** From here on nothing reaches it; then it is mounted anew, as after a reboot. */
+  /** Simulates a power cut, then remounts the file system as after a reboot. */
   cut(journal: Journal): void;
-  /** Unmounted in order: what it has is in its file. */
+  /** Unmounts cleanly, which flushes all data to the image file. */
   end(): void;
-  /** Gone from its place at once, also while somebody reads it. */
+  /** Detaches the file system immediately with a lazy unmount, even if it is in use. */
   drop(): void;
 };
 
@@ -34,7 +37,7 @@ export function makeImage(file: string, megabytes = IMAGE_MEGABYTES): void {
   execFileSync("mkfs.ext4", ["-q", "-F", "-J", "size=4", file]);
 }
 
-/** Mounts a copy of an image. */
+/** Copies a disk image into the given directory and mounts the copy. */
 export function mountCopy(image: string, folder: string): Disk {
   const file = fileOf(folder);
   mkdirSync(folder, { recursive: true });
@@ -42,7 +45,7 @@ export function mountCopy(image: string, folder: string): Disk {
   return mountImage(file, join(folder, "disk"));
 }
 
-/** The image that `mountCopy` works on. */
+/** Returns the path of the copy that `mountCopy` creates in a directory. */
 export function fileOf(folder: string): string {
   return join(folder, "disk.img");
 }

@@ -1,14 +1,18 @@
-/** Compares JSON output with that of an earlier release. Additions are allowed; everything else is reported. */
+/**
+ * Compares JSON output with that of an earlier release. Added fields are allowed, and every other difference is
+ * reported.
+ */
 
-/** Only their type is compared: they name the release, a duration, or are prose for people. */
+/** Fields compared only by type, because they hold the release version, a duration or a human-readable message. */
 const TYPE_ONLY = ["version", "elapsed_ms", "message"];
-/** Documented as null when the client does not know the value, so a release may fill them in. */
+/** Fields documented as null when the value is unknown, which a later release may therefore fill in. */
 const NULL_IS_UNKNOWN = ["hooks", "hostname"];
 
 /**
- * Describes each field of `before` that is missing or different in `after`. The order of array elements does not matter.
+ * Describes each field of `before` that is missing or different in `after`. The order of array elements does not
+ * matter.
  *
- * @param racy  fields that only have to be present, because their value depends on which server answers first
+ * @param racy fields that only have to be present, because their value depends on which server responds first
  */
 export function lostFields(
   before: unknown,
@@ -23,7 +27,8 @@ export function lostFields(
       .flatMap((each) => lostInBestMatch(each, after, racy, path));
   if (!isObject(before) || !isObject(after)) return before === after ? [] : [changed(path, before, after)];
   return Object.entries(before).flatMap(([name, value]) => {
-    if (name === "percent") return []; // optional: present only if the upload lasted long enough to poll the server
+    // `percent` is present only if the upload lasted long enough for the client to poll the server.
+    if (name === "percent") return [];
     if (racy.includes(name) && name in after) return [];
     if (TYPE_ONLY.includes(name) && typeOf(value) === typeOf(after[name])) return [];
     if (NULL_IS_UNKNOWN.includes(name) && value === null && name in after) return [];
@@ -46,7 +51,7 @@ function lostInBestMatch(
   return best ?? [changed(place, element, undefined)];
 }
 
-/** A run prints these objects or not, depending on its speed. */
+/** Returns true for progress objects, whose presence in the output depends on timing. */
 function isProgress(value: unknown): boolean {
   const kind = kindOf(value);
   return kind === "progress" || (kind === "scan" && isObject(value) && value["done"] === false);

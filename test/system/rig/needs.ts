@@ -1,4 +1,7 @@
-/** What the rigs need, and the package of Debian that has it. Nothing is installed, and nothing is left out. */
+/**
+ * Checks that the tools required by a system test are installed. A missing tool fails the test: we never install it or
+ * skip the test.
+ */
 import { spawnSync } from "node:child_process";
 import { existsSync } from "node:fs";
 
@@ -17,7 +20,7 @@ const PACKAGES = {
 } as const;
 export type Tool = keyof typeof PACKAGES;
 
-/** Throws with what is missing. */
+/** Throws if a tool is missing, naming the Debian packages to install, or if this process is not running as root. */
 export function expectNeeds(...tools: readonly Tool[]): void {
   const isThere = (tool: Tool) =>
     tool.startsWith("/") ? existsSync(tool) : spawnSync("which", [tool]).status === 0;

@@ -1,5 +1,5 @@
 """
-Makes of a database what 0.6.12 leaves: states with its two members, and nothing that it does not know.
+Converts a database to the layout of ciruela 0.6.12: keeps only two fields of each state file, and deletes newer file types.
 
     old_layout.py DATABASE
 """
@@ -31,9 +31,9 @@ def cbor(value):
     return head(5, len(value)) + b"".join(cbor(key) + cbor(value[key]) for key in value)
 
 
-for folder, folders, files in os.walk(sys.argv[1]):
+for directory, subdirectories, files in os.walk(sys.argv[1]):
     for name in files:
-        path = os.path.join(folder, name)
+        path = os.path.join(directory, name)
         if name.endswith(".state"):
             whole = Cbor.whole(read(path))
             with open(path, "wb") as file:

@@ -1,4 +1,7 @@
-/** Every place of a story where something can go wrong: one system call each, in the order in which it makes them. */
+/**
+ * Enumerates the points at which a fault can be injected into a scenario, by tracing a fault-free run. Each point is
+ * one system call.
+ */
 import { readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { BY_PATH, type Call, CHANGING, callsOf, directoriesOf } from "./calls.ts";
@@ -9,11 +12,16 @@ import type { Story } from "./stories.ts";
 const RECORDS_MAX = 5;
 
 export type Look = Omit<Watch, "trace" | "fault">;
-export type Place = Call & { /** How strace gets there again. */ readonly look: Look };
+export type Place = Call & {
+  /** The strace settings under which this call has this ordinal. */ readonly look: Look;
+};
 
 /**
- * Calls below the disk, `openat` included. A storage thread that is looked at alone makes them all; from the start all
- * threads are, and each counts what it opens, so that only calls which name a directory of the disk are counted.
+ * Returns every system call that a scenario makes on the disk, including `openat`.
+ *
+ * Once the server is listening, its storage thread makes all these calls, so we trace only that thread. A scenario that
+ * tests start-up traces all threads. Each thread opens other files too, so we count only opens in the disk's
+ * directories.
  */
 export async function placesOf(scene: Scene, story: Story): Promise<readonly Place[]> {
   const all: Look = { from: story.from, calls: [...CHANGING, ...BY_PATH, "openat"] };
@@ -32,8 +40,8 @@ export async function placesOf(scene: Scene, story: Story): Promise<readonly Pla
 }
 
 /**
- * Counters are saved at the end of a download, and also by each round of gossip that finds it under way: such a round is no
- * part of the story, and not there in most of the runs.
+ * Traces a scenario, and retries if the transfer counters were saved more than once. A gossip round that happens to
+ * fall during the download also saves them, which adds calls that most runs do not make.
  */
 async function recordQuick(scene: Scene, story: Story, look: Look): ReturnType<typeof record> {
   for (let left = RECORDS_MAX; ; left--) {
@@ -43,7 +51,7 @@ async function recordQuick(scene: Scene, story: Story, look: Look): ReturnType<t
   }
 }
 
-/** A story that nothing disturbs: what strace saw of it. */
+/** Runs a scenario without faults and returns its strace output. */
 export async function record(
   scene: Scene,
   story: Story,

@@ -1,4 +1,7 @@
-/** A story on a disk of its own, with one thing that goes wrong in it. */
+/**
+ * Runs a scenario on a fresh copy of its disk with at most one injected fault, and restarts servers to observe their
+ * recovery.
+ */
 import { existsSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import type { Disk } from "./disk.ts";
@@ -13,13 +16,17 @@ export type Played = {
   readonly disk: Disk;
   readonly own: string;
   readonly server: Server;
-  /** What the client was told. */
+  /** Types of the JSON events that the client printed, such as "accepted" and "received". */
   readonly reports: readonly string[];
-  /** The call was met. */
+  /** True if the run reached the system call at which the fault was to be injected. */
   readonly reached: boolean;
 };
 
-/** @param host  last number of the server's address, of this story alone while it runs */
+/**
+ * Runs a scenario, passes the result to `use`, then kills the server and deletes the disk.
+ *
+ * @param host last octet of the server's address, which must be unique among concurrent runs
+ */
 export async function play<T>(
   scene: Scene,
   story: Story,
@@ -52,7 +59,7 @@ function isReached(trouble: Trouble | null, server: Server, trace: string): bool
   return existsSync(trace) && readFileSync(trace, "utf8").includes("(INJECTED)");
 }
 
-/** A start without a client and without peers, until the disk is at rest. */
+/** Starts a server without clients or peers, and returns the state of its disk once it stops changing. */
 export async function startAlone(scene: Scene, disk: Disk, own: string, host: number): Promise<Seen> {
   const server = scene.server(disk, own, host, "", null);
   try {
@@ -65,8 +72,8 @@ export async function startAlone(scene: Scene, disk: Disk, own: string, host: nu
 }
 
 /**
- * The same after a look at the disk. One on which nothing is unfinished, and which was seen to stay as it is, is not
- * tried again.
+ * Like `startAlone`, but skips the restart if `before` has no unfinished work and an earlier restart left the same
+ * state unchanged.
  */
 export async function startAgain(
   scene: Scene,

@@ -1,13 +1,11 @@
-/**
- * Compares the disk with the promises of `docs/guarantees.md`, as far as one server and one path can break them.
- */
+/** Checks a disk against the guarantees in `docs/guarantees.md` that apply to a single server and a single path. */
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { CANARY, type Images, type Scene } from "./scene.ts";
 import { NOTHING, type Seen, type SeenPath } from "./seen.ts";
 import type { Story } from "./stories.ts";
 
-/** What a disk showed after a story: at once, after the server had started again alone, and after one more start. */
+/** The disk state right after a scenario, after one restart and after a second restart, plus the client's reports. */
 export type Told = {
   readonly before: Seen;
   readonly after: Seen;
@@ -15,7 +13,7 @@ export type Told = {
   readonly reports: readonly string[];
 };
 
-/** What is wrong, in words; nothing when every promise was kept. */
+/** Returns a description of each violated guarantee, or an empty list if all hold. */
 export function violations({ images }: Scene, story: Story, told: Told): readonly string[] {
   const { before, after, again, reports } = told;
   const out = [...before.wrong, ...after.wrong, ...again.wrong];
@@ -42,7 +40,7 @@ export function violations({ images }: Scene, story: Story, told: Told): readonl
   if (last.tree === null && last.state !== null) out.push("a state of nothing");
   if (isLower(last.floor, first.floor) || isLower(last.published, first.published))
     out.push("a floor went down");
-  // Who has promised an image keeps its stage, and nothing else.
+  // The only temporary entry allowed to remain is the stage of a pending upload.
   const stage = last.promised === null ? null : `.tmp.${story.path.slice("/site/".length)}.`;
   const over = after.left.filter((name) => stage === null || !name.startsWith(stage));
   if (over.length > 0 || after.left.length > 1) out.push(`left over: ${after.left.join(" ")}`);
@@ -50,7 +48,7 @@ export function violations({ images }: Scene, story: Story, told: Told): readonl
   return out;
 }
 
-/** What a client was told is true, also without any network. */
+/** Checks that the disk alone backs every acceptance and receipt that the client received. */
 export function losses({ young }: Images, last: SeenPath, reports: readonly string[]): readonly string[] {
   const out: string[] = [];
   if (reports.includes("accepted") && ![last.state, last.promised].includes(young))
@@ -61,14 +59,14 @@ export function losses({ young }: Images, last: SeenPath, reports: readonly stri
   return out;
 }
 
-/** What a start can do alone it does. */
+/** Checks that start-up completed any interrupted upload that needed no further data. */
 function unfinished({ young }: Images, { name }: Story, last: SeenPath): readonly string[] {
   if (name === "start_upload" && last.tree !== young) return ["a whole image was not brought to its name"];
   if (name === "start_replace" && last.state !== young) return ["a half replace was not finished"];
   return [];
 }
 
-/** Whether a story has come to its end: what it is about is there, and nothing else. */
+/** Returns true if the scenario has completed: the path has the expected image, and nothing is pending or left over. */
 export function isDone({ old, young }: Images, story: Story, { paths, left }: Seen): boolean {
   const { state, promised, tree } = paths[story.path] ?? NOTHING;
   const wanted = isRemoval(story) ? null : story.name === "start" || story.name === "start_old" ? old : young;
@@ -89,7 +87,7 @@ function isLower(last: SeenPath["floor"], first: SeenPath["floor"]): boolean {
   return first !== null && (last === null || last[0] < first[0]);
 }
 
-/** What stands beside the server's own directories is as it was. */
+/** Checks that nothing outside the server's own directories was created or modified. */
 export function strangers(root: string): readonly string[] {
   const names = readdirSync(root).filter((name) => name !== "lost+found");
   const out =

@@ -1,4 +1,7 @@
-/** What every story stands on: a key, trees to upload, disks to begin with, and servers on copies of them. */
+/**
+ * The fixture shared by all crash scenarios: a signing key, source trees to upload, initial disk images and a way to
+ * start servers on copies of them.
+ */
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -9,23 +12,23 @@ import { type Disk, mountCopy } from "./disk.ts";
 import { idOf } from "./seen.ts";
 import { Server, type Watch } from "./server.ts";
 
-/** Disks that stories begin with. */
+/** The initial disk states from which scenarios start. */
 export type Start =
-  /** Two images, one of which is older. */
+  /** Two committed images, of which `/site/current` is the older. */
   | "base"
-  /** The same as 0.6.12 would have left it. */
+  /** The same two images in the on-disk layout of ciruela 0.6.12. */
   | "old_layout"
-  /** A replace was interrupted between the exchange of the trees and the state. */
+  /** A replace was interrupted after the atomic switch but before the commit was recorded. */
   | "half_replaced"
-  /** All blocks of a replace are there, and it was interrupted before the exchange. */
+  /** A replace has downloaded all its blocks, but was interrupted before the atomic switch. */
   | "half_uploaded"
-  /** A removal was interrupted between the tree and the state. */
+  /** A removal was interrupted after hiding the tree but before deleting the state file. */
   | "half_removed";
 
-/** Stands beside what a server may write. */
+/** Content of a sentinel file outside the server's directories, which must never change. */
 export const CANARY = "not ours";
 
-/** Ids of the trees that are uploaded, as `check.py` has them. */
+/** Image IDs of the source trees, as computed by `check.py`. */
 export type Images = { readonly old: string; readonly young: string; readonly beside: string };
 
 export class Scene {
@@ -35,7 +38,7 @@ export class Scene {
   readonly net: string;
   readonly port: number;
   readonly images: Images;
-  /** What disks showed that a start left as they were. */
+  /** Serialised disk states that a restart is known to leave unchanged. */
   readonly steady = new Set<string>();
 
   private constructor(net: string, port: number) {
@@ -56,7 +59,11 @@ export class Scene {
     this.images = { old, young, beside };
   }
 
-  /** @param net  first three numbers of the servers' addresses, of this rig alone */
+  /**
+   * Creates the fixture on a free port.
+   *
+   * @param net first three octets of the servers' addresses, unique to each test file
+   */
   static async create(net: string): Promise<Scene> {
     return new Scene(net, await freePort(`${net}.1`));
   }
@@ -65,7 +72,7 @@ export class Scene {
     return join(this.folder, name);
   }
 
-  /** A copy of a disk in a folder of its own. */
+  /** Mounts a fresh copy of an initial disk in a new directory. */
   mount(start: Start): { readonly disk: Disk; readonly own: string } {
     const own = mkdtempSync(join(this.folder, "run-"));
     return { disk: mountCopy(this.imageOf(start), own), own };
@@ -82,7 +89,7 @@ export class Scene {
     rmSync(this.folder, { recursive: true, force: true });
   }
 
-  /** Where a disk is kept that stories begin with. */
+  /** Returns the path of the disk image file for an initial state. */
   imageOf(start: Start): string {
     return join(this.folder, `${start}.img`);
   }

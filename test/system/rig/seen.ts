@@ -1,20 +1,20 @@
-/** What is on a disk, as a program sees it that shares nothing with the server; and when a disk is at rest. */
+/** Inspects a server's disk with the independent checker `check.py`, and waits for a disk to become idle. */
 import { lstatSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import { until } from "../../rig/process.ts";
 import { runPython } from "./disk.ts";
 
-/** A displaced tree stays for two seconds: who waits for its end waits longer than that. */
+/** Quiet period required while temporary files exist. It exceeds the two seconds for which a replaced tree is kept. */
 const PENDING_MS = 3_000;
-/** Nothing is unfinished: only a write that is under way could still come. */
+/** Quiet period required when no work is pending, and only a write already in progress could still appear. */
 const DONE_MS = 400;
 const REST_MS_MAX = 90_000;
 const LOOK_MS = 50;
 
-/** What a server writes of itself goes with the clock: so long after what it is about, at most. */
+/** Maximum wait for the server to save its clock or its transfer counters, which it does on a timer. */
 const SAVED_MS_MAX = 2_500;
 
-/** Waits until a file of the database is written anew: what it was before has another inode. */
+/** Waits until a database file has been replaced, which shows as an inode different from `before`. */
 export async function written(
   root: string,
   file: "time" | "transfer",
@@ -30,22 +30,26 @@ export function inodeOf(root: string, file: "time" | "transfer"): number | null 
   return lstatSync(join(root, "db", file), { throwIfNoEntry: false })?.ino ?? null;
 }
 
-/** What `check.py` says. */
+/** The JSON output of `check.py`. */
 export type Seen = {
   readonly paths: Readonly<Record<string, SeenPath>>;
-  /** What is not what its name says. */
+  /** Descriptions of corrupt or invalid files. */
   readonly wrong: readonly string[];
   readonly left: readonly string[];
 };
+/**
+ * The on-disk state of one virtual path. `promised` is the image of a pending upload; the field names come from
+ * `check.py`.
+ */
 export type SeenPath = {
   readonly state: string | null;
   readonly promised: string | null;
-  /** What was removed, and what was published. */
+  /** The tombstone from the floor file. The next field, `published`, is the high-water mark. */
   readonly floor: readonly [timestamp: number, image: string] | null;
   readonly published: readonly [timestamp: number, image: string] | null;
-  /** The image id that follows from the tree at the path. */
+  /** The image ID computed from the directory tree at this path. */
   readonly tree: string | null;
-  /** Of state and promise: the newest timestamp that an image is signed with. */
+  /** The newest signature timestamp of each image in the state file or the upload record. */
   readonly signed: Readonly<Record<string, number>>;
 };
 
@@ -62,14 +66,14 @@ export function check(root: string): Seen {
   return JSON.parse(runPython("check.py", join(root, "db"), join(root, "site"), "site")) as Seen;
 }
 
-/** The image id that follows from any tree. */
+/** Computes the image ID of a directory tree with `check.py`. */
 export function idOf(tree: string): string {
   return runPython("check.py", "--tree", tree).trim();
 }
 
 /**
- * Waits until nothing changes any more: for a moment when nothing is begun, and for longer than a displaced tree stays
- * when something is. `stop` ends the waiting early.
+ * Waits until the disk stops changing, or until `stop` returns true. While work is pending, the required quiet period
+ * is longer than the time for which a replaced tree is kept.
  */
 export async function rest(root: string, stop: () => boolean = () => false): Promise<void> {
   let last = "";
@@ -87,7 +91,7 @@ export async function rest(root: string, stop: () => boolean = () => false): Pro
   await until("the disk is at rest", async () => stop() || (await atRest()), REST_MS_MAX);
 }
 
-/** Every name with what tells that it changed; of no look when a directory goes while it is looked at. */
+/** Returns each entry's name, inode, ctime and size. If a directory vanishes during the scan, the result is unique. */
 function look(root: string): string {
   const lines: string[] = [];
   for (const part of ["db", "site"]) {

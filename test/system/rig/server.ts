@@ -1,4 +1,7 @@
-/** One real server on one disk, which strace may look at, kill or make fail at one system call. */
+/**
+ * Runs one real server on a test disk, optionally under strace, which can kill it or inject an error at a chosen system
+ * call.
+ */
 import { type ChildProcess, spawn } from "node:child_process";
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -7,30 +10,33 @@ import { CLIENT, serverCommand, writeConfig } from "../../rig/server.ts";
 import type { Point } from "./calls.ts";
 import { inodeOf, written } from "./seen.ts";
 
-const LISTENS_MS = 180_000; // a start takes one second of a processor, which may be slow to come
-const DEADLINE = "100s"; // of an upload
+const LISTENS_MS = 180_000; // Start-up needs about one CPU second, which can take a long time on a busy machine.
+const DEADLINE = "100s"; // The client's deadline for an upload.
 
 export type Fault = Point & { readonly what: "KILL" | "EIO" | "ENOSPC" | "EMFILE" };
 export type Watch = {
-  /** Before its first instruction with all of its threads; or its storage thread alone, as soon as it listens. */
+  /**
+   * When tracing begins: "start" traces all threads from launch, and "listening" attaches to the storage thread after
+   * start-up.
+   */
   readonly from: "start" | "listening";
   readonly trace: string;
   readonly calls: readonly string[];
-  /** Of the disk: calls that name none of these are neither shown nor counted. */
+  /** If set, strace traces and counts only calls on these directories, given relative to the disk's root. */
   readonly directories?: readonly string[];
   readonly fault: Fault | null;
 };
 
 export type ServerOptions = {
   readonly folder: string;
-  /** Has `db` and `site`. */
+  /** The disk's mount point, which contains `db` and `site`. */
   readonly root: string;
   readonly host: string;
   readonly port: number;
   readonly publicKey: string;
-  /** Further lines of its directory's YAML. */
+  /** Extra YAML lines for the base directory's configuration. */
   readonly yaml: string;
-  /** A library that stands in front of the system's. */
+  /** A shared library to load with LD_PRELOAD. */
   readonly preload?: string;
 };
 
@@ -38,7 +44,7 @@ export class Server {
   readonly #options: ServerOptions;
   readonly #watch: Watch | null;
   readonly #server: Running;
-  /** What says when the server before it ran. */
+  /** Inode of the database's `time` file before this server started, used to detect when the server rewrites it. */
   readonly #time: number | null;
 
   constructor(options: ServerOptions, watch: Watch | null = null) {
@@ -49,7 +55,7 @@ export class Server {
     const config = join(folder, "config");
     const directories = { site: { directory: join(root, "site"), more: yaml } };
     writeConfig(config, { masterKeys: [publicKey], peers: [], directories });
-    // With -D what is begun here is the server, and strace stands aside.
+    // With -D, strace runs detached, so that the process we spawn is the server itself.
     const strace = watch?.from === "start" ? ["strace", "-D", "-f", ...straceArguments(watch, root)] : [];
     const server = serverCommand({ config, db: join(root, "db"), host, port, number: 1 });
     const env = preload === undefined ? process.env : { ...process.env, LD_PRELOAD: preload };
@@ -60,7 +66,7 @@ export class Server {
     return this.#server.end() !== null;
   }
 
-  /** Of a server that has ended by itself; null while it runs, and when it was killed. */
+  /** Returns the exit status, or null if the server is still running or was killed by a signal. */
   status(): number | null {
     const end = this.#server.end();
     return typeof end === "number" ? end : null;
@@ -70,7 +76,10 @@ export class Server {
     return this.#server.log();
   }
 
-  /** And has written down what its clock shows, which is no part of what follows. False when it ended before. */
+  /**
+   * Waits until the server is listening and has saved its clock, which keeps that write out of the scenario. Returns
+   * false if it exits first.
+   */
   async listens(): Promise<boolean> {
     if (!(await listens(this.#server, LISTENS_MS))) return false;
     await written(this.#options.root, "time", this.#time, () => this.hasEnded());
@@ -82,7 +91,7 @@ export class Server {
     await this.#server.stop(signal);
   }
 
-  /** A client that uploads one tree; `reports` grows as it says something. */
+  /** Starts a client that uploads one tree. The type of each JSON event that it prints is appended to `reports`. */
   upload(
     keyFile: string,
     how: readonly string[],
@@ -113,7 +122,10 @@ export class Server {
   }
 }
 
-/** Threads have no names before Node 22. Beside the main one, only the storage thread has read a program. */
+/**
+ * Finds the storage thread, which has no name before Node 22. It loads a script, so it has read the most of any
+ * non-main thread.
+ */
 function storageThreadOf(pid: number): string {
   const tasks = `/proc/${pid}/task`;
   const others = readdirSync(tasks).filter((thread) => thread !== String(pid));
@@ -128,7 +140,7 @@ function straceArguments(
   { from, trace, calls, directories = [], fault }: Watch,
   root: string,
 ): readonly string[] {
-  // Only what is asked for is stopped at, except that strace 6.1 does not kill then.
+  // Use seccomp-bpf to stop only at traced calls, which is faster. In that mode strace 6.1 cannot inject SIGKILL.
   const quick = from === "start" && fault?.what !== "KILL" ? ["--seccomp-bpf"] : [];
   const args = [...quick, "-qq", "-y", "-o", trace, "-e", `trace=${calls.join(",")}`, "-e", "signal=none"];
   for (const each of directories) args.push("-P", join(root, each));

@@ -1,4 +1,7 @@
-/** Makes the disks that stories begin with: by real servers, which are killed where the disk is to be unfinished. */
+/**
+ * Builds the initial disk images for the crash scenarios by running real servers. To leave an operation half finished,
+ * it kills the server at a chosen system call.
+ */
 import { mkdirSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { build } from "../../adapters/built.ts";
@@ -9,14 +12,18 @@ import { CANARY, Scene, type Start } from "./scene.ts";
 import { check } from "./seen.ts";
 import { push, type Story, STORIES } from "./stories.ts";
 
-/** The call that never comes. */
+/** The half-finished disks, each with the scenario to run and the system call before which the server is killed. */
 const HALVES: readonly (readonly [Start, story: Story["name"], last: RegExp])[] = [
   ["half_uploaded", "replace", /^renameat2 site\/.* exchange$/],
   ["half_replaced", "replace", /^renameat .*\/current\.new\.state .*\/current\.state/],
   ["half_removed", "removal", /^unlinkat .*\/current\.state/],
 ];
 
-/** @param net  first three numbers of the servers' addresses, of this rig alone */
+/**
+ * Creates the fixture and all its initial disk images.
+ *
+ * @param net first three octets of the servers' addresses, unique to each test file
+ */
 export async function makeScene(net: string): Promise<Scene> {
   await build();
   const scene = await Scene.create(net);
@@ -52,13 +59,13 @@ function makeOldLayout(scene: Scene): void {
   keep(scene, "old_layout", own);
 }
 
-/** What was a copy is what stories begin with. */
+/** Saves a modified copy of a disk as the initial image for `start`. */
 function keep(scene: Scene, start: Start, own: string): void {
   renameSync(fileOf(own), scene.imageOf(start));
   rmSync(own, { recursive: true });
 }
 
-/** The story up to one call, and an unmount in order: the power stays. */
+/** Runs a scenario until it is killed at the call matching `last`, then unmounts cleanly, so that no data is lost. */
 async function makeHalf(scene: Scene, start: Start, name: Story["name"], last: RegExp): Promise<void> {
   const story = STORIES.find((each) => each.name === name);
   if (story === undefined) throw new Error(`there is no story ${name}`);

@@ -1,4 +1,7 @@
-/** What happens to a server while something goes wrong. */
+/**
+ * The scenarios into which the power-cut and fault tests inject failures: an upload, a replace, a removal and several
+ * kinds of start-up recovery.
+ */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { until } from "../../rig/process.ts";
@@ -17,26 +20,30 @@ export type Story = {
     | "start_upload"
     | "start_removal";
   readonly start: Start;
-  /** What it is about. */
+  /** The virtual path that the scenario affects. */
   readonly path: "/site/new" | "/site/current";
-  /** Whether the start of the server is what it is about. */
+  /** "start" if the scenario tests the server's start-up, or "listening" if it begins after start-up. */
   readonly from: "start" | "listening";
   readonly yaml: string;
-  /** Until the disk is at rest or the server has ended; what its client was told. */
+  /** Runs the scenario until the disk is idle or the server exits, and returns the client's reports. */
   readonly act: Act;
-  /** A client that wants the same again; null where there is none. */
+  /** Repeats the client's upload after a failure. Null if the scenario has no client. */
   readonly ask: Act | null;
 };
 type Act = (scene: Scene, server: Server, root: string) => Promise<readonly string[]>;
 
 const UPLOAD_MS_MAX = 120_000;
-const GONE_MS_MAX = 45_000; // what is retained is looked at twice, ten seconds apart; what fails rests for 30 seconds
+/** Auto-clean needs two passes ten seconds apart, and a failed operation backs off for 30 seconds. */
+const GONE_MS_MAX = 45_000;
 const STATE = "db/signatures/site/current.state";
 const PROMISE = "db/signatures/site/current.new.state";
-/** Lines of a directory's YAML that make its older image go. */
+/** Base directory settings that make auto-clean remove all but the newest image. */
 export const CLEAN = "auto-clean: true\nkeep-min-directories: 1\nkeep-max-directories: 1\nkeep-recent: 1s\n";
 
-/** A start that has this disk to put in order; `ends` is a file that is gone afterwards. */
+/**
+ * Defines a scenario in which a starting server must recover the given disk. It is complete once the file `ends` is
+ * gone.
+ */
 const starting = (name: Story["name"], start: Start, ends: string, ask: Act | null): Story => ({
   name,
   start,
@@ -90,7 +97,7 @@ export const STORIES: readonly Story[] = [
   },
   starting("start", "base", PROMISE, null),
   starting("start_old", "old_layout", PROMISE, null),
-  // What a sync has failed for is not used again: its blocks have to come once more, from whoever has them.
+  // Data whose sync failed is discarded, so this scenario may need a client to upload the blocks again.
   starting("start_upload", "half_uploaded", PROMISE, replace),
   starting("start_replace", "half_replaced", PROMISE, replace),
   starting("start_removal", "half_removed", STATE, null),
@@ -103,7 +110,7 @@ async function untilGone(server: Server, root: string, file: string): Promise<vo
   await rest(root, () => server.hasEnded());
 }
 
-/** An upload, told to its end. */
+/** Runs an upload until the client or the server exits and the disk is idle. Returns the client's reports. */
 export async function push(
   scene: Scene,
   server: Server,

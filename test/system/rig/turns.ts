@@ -1,6 +1,8 @@
+/** A minimal pool for running asynchronous test jobs with limited concurrency. */
+
 /**
- * Does things in their order, several at a time; `worker` tells those apart that run at once. After one that throws none is
- * begun, and those that run come to their end, with what they have made, before that is thrown on.
+ * Processes items in order with up to `workers` running at once, passing each call the number of its worker. After a
+ * failure, no new item starts, and the error is rethrown once the running items have finished and cleaned up.
  */
 export async function inTurn<T>(
   things: readonly T[],
