@@ -17,11 +17,11 @@ const OTHERS_WRITE = 0o022;
 /** Each file is 1 to 2 MiB. For each version and set of flags, a server needs three files and a client one. */
 const FILES_MAX = 16;
 
-/** A candidate cache directory with its required owner. The directory is only created if `above` already exists. */
+/** A candidate cache directory with its required owner. The directory is only created if `ancestor` already exists. */
 type Place = {
-  readonly folder: string;
+  readonly directory: string;
   readonly owner: number;
-  readonly above: string;
+  readonly ancestor: string;
   readonly mode: number;
 };
 
@@ -70,7 +70,7 @@ export function codeCacheOf(
       return (code) => {
         const sum = Buffer.alloc(SUM_BYTES);
         sum.writeUInt32LE(crc32(code, key));
-        writeWhole(place.folder, name, [code, sum]);
+        writeWhole(place.directory, name, [code, sum]);
       };
     },
   };
@@ -82,12 +82,12 @@ function hex(number: number): string {
 
 function placesOf(program: string, user: number, environment: Environment): readonly Place[] {
   const dist = dirname(dirname(program));
-  const beside = { folder: join(dist, "cache"), owner: ownerOf(dist), above: dist, mode: 0o755 };
+  const beside = { directory: join(dist, "cache"), owner: ownerOf(dist), ancestor: dist, mode: 0o755 };
   const { CACHE_DIRECTORY: service, XDG_CACHE_HOME: caches, HOME: home } = environment;
   const own = (above: string, ...names: readonly string[]): Place => ({
-    folder: join(above, ...names, "code"),
+    directory: join(above, ...names, "code"),
     owner: user,
-    above,
+    ancestor: above,
     mode: 0o700,
   });
   if (service) return [beside, own(service)]; // systemd sets CACHE_DIRECTORY.
@@ -109,7 +109,7 @@ function isOwned(found: fs.Stats, owner: number): boolean {
   return found.uid === owner && (found.mode & OTHERS_WRITE) === 0;
 }
 
-function readOwned({ folder, owner }: Place, name: string): Buffer | null {
+function readOwned({ directory: folder, owner }: Place, name: string): Buffer | null {
   let fd: number | null = null;
   try {
     if (!isOwned(fs.statSync(folder), owner)) return null;
@@ -126,7 +126,7 @@ function readOwned({ folder, owner }: Place, name: string): Buffer | null {
  * Creates the cache directory if needed and returns true if it is usable. Root creates nothing in another user's home
  * directory.
  */
-function isMade({ folder, owner, above, mode }: Place): boolean {
+function isMade({ directory: folder, owner, ancestor: above, mode }: Place): boolean {
   try {
     if (fs.statSync(above).uid !== owner) return false;
     fs.mkdirSync(folder, { recursive: true, mode });

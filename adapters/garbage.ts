@@ -20,11 +20,11 @@ const LARGE_BYTES = 1024 * 1024;
  */
 const KEPT_MS = 8_000;
 
-/** A tracked buffer. `looks` is the number of collections that the thread had run when the buffer was allocated. */
+/** A tracked buffer. `collections` is the number of collections that the thread had run when the buffer was allocated. */
 export type Tracked = {
   readonly buffer: WeakRef<ArrayBuffer>;
   readonly bytes: number;
-  readonly looks: number;
+  readonly collections: number;
 };
 
 export type Garbage = {
@@ -33,14 +33,14 @@ export type Garbage = {
   /** Frees the buffers of a finished routine, except those that were transferred to another thread. */
   readonly free: (spent: readonly Tracked[]) => void;
   /** Accounts for shared memory that this thread references. Each name is counted once per collection. */
-  readonly shared: (name: string, bytes: number) => void;
+  readonly trackShared: (name: string, bytes: number) => void;
   /**
    * Call when a routine yields. Collects if enough has accumulated, since the routine may have dropped its input while
    * it still holds the parsed result.
    */
-  readonly paused: () => void;
+  readonly onYield: () => void;
   /** Call when no storage routine is running. Runs or schedules a collection if one is needed. */
-  readonly atRest: () => void;
+  readonly onIdle: () => void;
 };
 
 export function createGarbage(keptMs = KEPT_MS): Garbage {
@@ -66,26 +66,26 @@ export function createGarbage(keptMs = KEPT_MS): Garbage {
       const bytes = buffer.byteLength;
       if (bytes < LARGE_BYTES) return [];
       unseen += bytes;
-      return [{ buffer: new WeakRef(buffer), bytes, looks }];
+      return [{ buffer: new WeakRef(buffer), bytes, collections: looks }];
     },
     free(spent) {
       for (const each of spent) {
         const buffer = each.buffer.deref();
         if (buffer !== undefined && buffer.byteLength > 0) free(buffer);
-        if (each.looks === looks) unseen -= each.bytes;
+        if (each.collections === looks) unseen -= each.bytes;
       }
     },
-    shared(name, bytes) {
+    trackShared(name, bytes) {
       if (bytes < LARGE_BYTES || names.has(name)) return;
       names.add(name);
       unseen += bytes;
     },
-    paused() {
+    onYield() {
       if (unseen < LOOK_BYTES) return;
       look();
       isLookOwed = true;
     },
-    atRest() {
+    onIdle() {
       if (unseen >= LOOK_BYTES || isLookOwed) look();
       else if (unseen > 0) timer ??= setTimeout(look, keptMs).unref();
       isLookOwed = false;

@@ -43,7 +43,7 @@ export type LogOptions = {
   readonly mono: () => number;
 };
 
-type Window = { readonly until: number; count: number; held: number };
+type Window = { readonly until: number; count: number; suppressed: number };
 
 export function createLog(options: LogOptions): Tracer {
   const logger = pino(
@@ -72,16 +72,16 @@ export function createLog(options: LogOptions): Tracer {
     const now = options.mono();
     const window = windows.get(name);
     if (window === undefined || now >= window.until) {
-      if (window !== undefined && window.held > 0) {
-        logger.warn({ ...told, held: window.held, window_ms: WINDOW_MS }, HELD_BACK);
+      if (window !== undefined && window.suppressed > 0) {
+        logger.warn({ ...told, held: window.suppressed, window_ms: WINDOW_MS }, HELD_BACK);
       }
       windows.delete(name); // Re-insert the key so that it is evicted last.
-      windows.set(name, { until: now + WINDOW_MS, count: 1, held: 0 });
+      windows.set(name, { until: now + WINDOW_MS, count: 1, suppressed: 0 });
       return true;
     }
     window.count += 1;
     if (window.count <= linesMax) return true;
-    window.held += 1;
+    window.suppressed += 1;
     return false;
   }
 

@@ -161,7 +161,7 @@ export function directoryOfProblem(about: string): string | null {
 export class ByAbout<Value> extends Map<About, Value> {
   readonly #taken = new Map<string, number>();
 
-  hasPlace(about: About, max: number): boolean {
+  hasCapacityFor(about: About, max: number): boolean {
     return this.has(about) || this.countOf(kindOf(about)) < max;
   }
 

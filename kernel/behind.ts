@@ -12,13 +12,13 @@ const UNSTORED = "download ";
  */
 export function pathsBehind(node: NodeState): ReadonlySet<VPath> {
   const paths = new Set<VPath>();
-  for (const { path, promised } of node.downloads.running.values()) {
+  for (const { path, pending: promised } of node.downloads.running.values()) {
     const canary = canaryOf(node, path, promised);
     if (canary === null || awaited(node, canary).length === 0) paths.add(path);
   }
-  for (const { path, light } of node.reconcile.backlog) if (!light) paths.add(path);
-  for (const [path, { isMissing }] of node.catalog.rare) if (isMissing) paths.add(path);
-  for (const path of node.hooks.marks.keys()) if (refusedAt(node, path) !== null) paths.add(path);
+  for (const { path, isSignatureOnly: light } of node.antiEntropy.backlog) if (!light) paths.add(path);
+  for (const [path, { isMissing }] of node.catalog.sparse) if (isMissing) paths.add(path);
+  for (const path of node.hooks.persisted.keys()) if (refusedAt(node, path) !== null) paths.add(path);
   // Between retries of a download that failed on a disk error, only the problem list records that the path is outdated.
   for (const about of node.problems.list.keys())
     if (about.startsWith(UNSTORED)) paths.add(about.slice(UNSTORED.length) as VPath);
@@ -29,7 +29,7 @@ export function pathsBehind(node: NodeState): ReadonlySet<VPath> {
  * Returns the version that this server's `check` hook rejected at `path`, if it is newer than the committed version.
  */
 export function refusedAt({ hooks, catalog }: NodeState, path: VPath): Rank | null {
-  const refused = hooks.marks.get(path)?.refused ?? null;
+  const refused = hooks.persisted.get(path)?.refused ?? null;
   if (refused === null) return null;
   const { committed } = getEntry(catalog, path);
   return committed === null || compareVersions(refused, committed) > 0 ? refused : null;

@@ -11,25 +11,25 @@ export type Contact =
   /** The server's datagrams arrive, but it does not respond over TCP. */
   | "udp_only";
 
-type Words = { readonly what: string; readonly remedy: (port: string) => string };
+type Words = { readonly symptom: string; readonly remedy: (port: string) => string };
 
 const WORDS: Readonly<Record<Contact, Words>> = {
   unreachable: {
-    what: "is not responding",
+    symptom: "is not responding",
     remedy: (port) =>
       `start it; if it is running, open its ${port} for TCP and UDP, and check that its peers.txt lists the other servers`,
   },
   slow: {
-    what: "is responding too slowly",
+    symptom: "is responding too slowly",
     remedy: () => "check its CPU and disk load, and the network link to it",
   },
   tcp_only: {
-    what: "is reachable over TCP but not over UDP",
+    symptom: "is reachable over TCP but not over UDP",
     remedy: (port) =>
       `open its ${port} for UDP in both directions, and check that its peers.txt lists the other servers`,
   },
   udp_only: {
-    what: "is reachable over UDP but not over TCP",
+    symptom: "is reachable over UDP but not over TCP",
     remedy: (port) => `open its ${port} for TCP in every firewall along the route`,
   },
 };
@@ -45,7 +45,7 @@ export function isContact(value: unknown): value is Contact {
  * @param heard  text that says when or by whom the server was last seen; empty to omit it
  */
 export function contactWords(contact: Contact, address: string | null, heard = ""): string {
-  const { what, remedy } = WORDS[contact];
+  const { symptom: what, remedy } = WORDS[contact];
   return `${what}${heard === "" ? "" : ` (${heard})`}: ${remedy(portOf(address))}`;
 }
 

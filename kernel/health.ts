@@ -3,7 +3,7 @@ import type { NodeState } from "./node/state.ts";
 
 export type Health = { readonly ok: boolean; readonly reason: string };
 
-const REASONS: Readonly<Record<NodeState["life"]["phase"], string>> = {
+const REASONS: Readonly<Record<NodeState["runtime"]["phase"], string>> = {
   starting: "the server is starting: scanning its disks",
   running: "ok",
   stopping: "the server is stopping",
@@ -13,16 +13,16 @@ const REASONS: Readonly<Record<NodeState["life"]["phase"], string>> = {
 /**
  * Reports whether the server is alive. Problems do not affect liveness, because the server recovers without a restart.
  */
-export function liveness({ life: { phase } }: NodeState): Health {
+export function liveness({ runtime: { phase } }: NodeState): Health {
   return phase === "failed" ? { ok: false, reason: REASONS.failed } : { ok: true, reason: "ok" };
 }
 
-export function readiness({ life: { phase } }: NodeState): Health {
+export function readiness({ runtime: { phase } }: NodeState): Health {
   return { ok: phase === "running", reason: REASONS[phase] };
 }
 
 /** Formats a one-line summary of the server's state for `systemctl status`. */
-export function healthWords({ life: { phase }, catalog, downloads, problems }: NodeState): string {
+export function healthWords({ runtime: { phase }, catalog, downloads, problems }: NodeState): string {
   if (phase !== "running") return REASONS[phase].replace(/^the server is /, "");
   const fetching = downloads.running.size === 0 ? "" : `, downloading ${downloads.running.size}`;
   const wrong = problems.list.size === 0 ? "" : `; problems: ${problems.list.size}, see /status/`;

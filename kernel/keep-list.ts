@@ -41,11 +41,11 @@ export type KeepLine = {
   readonly line: number;
   readonly text: string;
   /** The paths that the line may refer to, starting with the most literal interpretation. */
-  readonly readings: readonly VPath[];
+  readonly candidates: readonly VPath[];
   /**
    * True if some interpretation is an ordinary name, so the line does not block removal even if no such image exists.
    */
-  readonly isSound: boolean;
+  readonly isWellFormed: boolean;
   /** Paths that only match a fragment of the line, such as `v1` in `v1=old`. */
   readonly parts: readonly VPath[];
 };
@@ -53,9 +53,9 @@ export type KeepLine = {
 export type KeepList = {
   /** The paths named by unambiguous lines. */
   readonly plain: ReadonlySet<VPath>;
-  readonly others: readonly KeepLine[];
+  readonly ambiguous: readonly KeepLine[];
   /** The last line if it has no trailing newline, in which case the writer may have stopped in the middle of a name. */
-  readonly unended: KeepLine | null;
+  readonly unterminated: KeepLine | null;
 };
 
 export type Images = {
@@ -108,26 +108,26 @@ export function parseKeepList(
       others.push((last = readLine(index + 1, [line, ...alike.flatMap((all) => all[index] ?? [])], place)));
     else {
       plain.add(path);
-      last = { line: index + 1, text: line, readings: [path], isSound: true, parts: [] };
+      last = { line: index + 1, text: line, candidates: [path], isWellFormed: true, parts: [] };
     }
   }
-  return { plain, others, unended: last };
+  return { plain, ambiguous: others, unterminated: last };
 }
 
 /** Returns true if the list names nothing, which may also mean that it has not been written yet. */
-export function isEmptyList({ plain, others }: KeepList): boolean {
+export function isEmptyList({ plain, ambiguous: others }: KeepList): boolean {
   return plain.size === 0 && others.length === 0;
 }
 
-export function meaningOf({ plain, others }: KeepList, images: Images): Meaning {
+export function meaningOf({ plain, ambiguous: others }: KeepList, images: Images): Meaning {
   const paths = new Set(plain);
   const unread: KeepLine[] = [];
   for (const each of others) {
-    const here = each.readings.find((path) => images.has(path));
+    const here = each.candidates.find((path) => images.has(path));
     if (here !== undefined) paths.add(here);
-    else if (!each.isSound || each.parts.some((path) => images.has(path))) unread.push(each);
+    else if (!each.isWellFormed || each.parts.some((path) => images.has(path))) unread.push(each);
     // Protect every candidate, as any of them may be uploaded later.
-    else for (const path of each.readings) paths.add(path);
+    else for (const path of each.candidates) paths.add(path);
   }
   return { paths, unread };
 }
@@ -139,12 +139,12 @@ export function meaningOf({ plain, others }: KeepList, images: Images): Meaning 
  * @param named  the paths that the previous version of the list named
  */
 export function cutName(
-  { unended }: KeepList,
+  { unterminated: unended }: KeepList,
   { paths }: Meaning,
   images: Images,
   named: { has(path: VPath): boolean },
 ): VPath | null {
-  for (const path of unended?.readings ?? []) {
+  for (const path of unended?.candidates ?? []) {
     const isHere = images.has(path);
     for (const other of images.in(parentOf(path) ?? path)) {
       if (other === path || !other.startsWith(path) || paths.has(other)) continue;
@@ -182,7 +182,7 @@ function readLine(line: number, written: readonly string[], place: ListPlace): K
       if (part !== null) parts.add(part);
     }
   }
-  return { line, text, readings: [...readings], isSound, parts: [...parts] };
+  return { line, text, candidates: [...readings], isWellFormed: isSound, parts: [...parts] };
 }
 
 /**

@@ -26,9 +26,9 @@ export type Metric = {
 };
 
 export function metricsOf(node: NodeState): readonly Metric[] {
-  const { catalog, watch } = node;
+  const { catalog, receipts: watch } = node;
   const { view } = node.gossip;
-  const { transfer, transferBefore: before } = node.chores;
+  const { transfer, transferAtStart: before } = node.gc;
   const downloads = [...node.downloads.running.values()];
   const missing = downloads.reduce(
     (sum, { slots }) => sum + (slots === null ? 0 : slots.count - countOf(slots, "stored")),
@@ -49,7 +49,7 @@ export function metricsOf(node: NodeState): readonly Metric[] {
     ),
     gauge("ciruela_missing_blocks", "Blocks that running downloads are still missing.", missing),
     gauge("ciruela_uploads", "Paths that connected clients are uploading to.", watch.paths.size),
-    gauge("ciruela_connections", "Open connections with clients and peers.", node.links.conns.size),
+    gauge("ciruela_connections", "Open connections with clients and peers.", node.connections.conns.size),
     counter("ciruela_fetched_bytes_total", "Bytes received from peers and clients.", moved("fetched")),
     counter("ciruela_reused_bytes_total", "Bytes copied from files on this server.", moved("reused")),
     counter("ciruela_linked_bytes_total", "Bytes in files hard-linked from other versions.", moved("linked")),
@@ -71,7 +71,7 @@ export function metricsOf(node: NodeState): readonly Metric[] {
     gauge(
       "ciruela_conflicts",
       "Paths with two conflicting versions, neither of which may replace the other.",
-      node.reconcile.conflicts.size,
+      node.antiEntropy.conflicts.size,
     ),
     {
       ...gauge("ciruela_problems", "Problems that need an operator's attention, by kind.", 0),

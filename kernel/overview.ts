@@ -27,21 +27,21 @@ export const PATHS_MAX = 10_000;
 
 /** Returns this server's summary, including the version at each of `paths` (null for unknown or invalid paths). */
 export function overviewOf(node: NodeState, paths: readonly string[]): { readonly [key: string]: Json } {
-  const { config, catalog, gossip, life, peers } = node;
+  const { config, catalog, gossip, runtime: life, membership: peers } = node;
   const downloads = node.downloads.running;
   const running = [...downloads.values()].toSorted((a, b) => compareVPath(a.path, b.path));
   return {
     machine_id: config.machine,
     hostname: config.hostname,
     addresses: ownAddresses(node).slice(0, ADDRESSES_MAX),
-    run: peers.run,
+    run: peers.incarnationId,
     state: life.phase,
     zone: config.settings.zone,
     mode: config.security.mode,
     images: catalog.committed,
     free_bytes: leastFreeBytes(node),
-    fetched_bytes: node.chores.transfer.fetched.bytes,
-    served_bytes: node.chores.transfer.served.bytes,
+    fetched_bytes: node.gc.transfer.fetched.bytes,
+    served_bytes: node.gc.transfer.served.bytes,
     downloads: downloads.size,
     peers: {
       listed: gossip.view.listed.size,
@@ -50,8 +50,8 @@ export function overviewOf(node: NodeState, paths: readonly string[]): { readonl
     },
     directories: config.directories.slice(0, DIRECTORIES_MAX).map(({ key }) => key),
     running: running.slice(0, RUNNING_MAX).map((each) => {
-      const progress = { ...progressOf(node, each), timestamp: rfc3339(each.promised.timestamp) };
-      return { path: each.path, ...progress, has_source: each.aloneSince === null, ...holdOf(node, each) };
+      const progress = { ...progressOf(node, each), timestamp: rfc3339(each.pending.timestamp) };
+      return { path: each.path, ...progress, has_source: each.sourceLostSince === null, ...holdOf(node, each) };
     }),
     problems: causesFirst(problemRows(node)).slice(0, PROBLEMS_MAX),
     paths: Object.fromEntries(paths.map((path) => [path, versionAt(node, path)])),
@@ -63,8 +63,8 @@ export function overviewOf(node: NodeState, paths: readonly string[]): { readonl
  * Free space on the fullest disk of the base directories, or null before the first measurement. It is rounded, because every change of
  * an overview is sent to the browsers again.
  */
-function leastFreeBytes({ chores }: NodeState): number | null {
-  const disks = [...chores.room.places.values()].filter(
+function leastFreeBytes({ gc: chores }: NodeState): number | null {
+  const disks = [...chores.space.volumes.values()].filter(
     ({ root, totalBytes }) => root !== null && totalBytes > 0,
   );
   if (disks.length === 0) return null;
@@ -74,7 +74,7 @@ function leastFreeBytes({ chores }: NodeState): number | null {
 /**
  * Returns when the server at a listed address last sent us a packet (Unix time in ms), or null if not since start-up.
  */
-export function lastHeard({ gossip: { view }, life: { clock } }: NodeState, address: Address): number | null {
+export function lastHeard({ gossip: { view }, runtime: { clock } }: NodeState, address: Address): number | null {
   const place = view.listed.get(address);
   const at = place === undefined ? null : heardThere(view, place);
   return at === null ? null : Math.round(clock.wall - (clock.mono - at));
@@ -95,13 +95,13 @@ function ownAddresses(node: NodeState): readonly Address[] {
 /** Returns the reported connectivity error of each listed server that has one, sorted by address. */
 function contactsOf({ gossip: { view } }: NodeState): readonly (readonly [Address, Contact])[] {
   return [...view.listed.values()]
-    .flatMap(({ address, silence }) => (silence?.told == null ? [] : [[address, silence.told] as const]))
+    .flatMap(({ address, probes: silence }) => (silence?.reported == null ? [] : [[address, silence.reported] as const]))
     .toSorted(([a], [b]) => compareText(a, b));
 }
 
 function versionAt(node: NodeState, text: string): Json {
   const path = parseVPath(text);
-  if (path === null || rareAt(node.catalog.rare, path).isMissing) return null;
+  if (path === null || rareAt(node.catalog.sparse, path).isMissing) return null;
   const { committed } = getEntry(node.catalog, path);
   return committed === null ? null : { image: committed.image, timestamp: rfc3339(committed.timestamp) };
 }
@@ -115,7 +115,7 @@ export function pathsAfter(node: NodeState, after: string): { readonly [path: st
     if (lastBase !== null && compareVPath(base, lastBase) < 0) continue;
     for (const [name, { committed }] of entriesOf(node.catalog, base)) {
       const path = joinVPath(base, name);
-      if (path === null || committed === null || rareAt(node.catalog.rare, path).isMissing) continue;
+      if (path === null || committed === null || rareAt(node.catalog.sparse, path).isMissing) continue;
       if (last !== null && base === lastBase && compareText(nameOf(path), nameOf(last)) <= 0) continue;
       page.push([path, { image: committed.image, timestamp: rfc3339(committed.timestamp) }]);
       if (page.length === PATHS_MAX) return Object.fromEntries(page);

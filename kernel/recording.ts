@@ -88,13 +88,13 @@ export function createItemWriter(seen: (index: PackedIndex) => void): ItemWriter
   function clocks(now: Now): void {
     const moved = now.mono - last.mono;
     const jump = now.wall - last.wall - moved;
-    writer.whole(moved);
-    writer.whole(jump < 0 ? -2 * jump - 1 : 2 * jump);
+    writer.varint(moved);
+    writer.varint(jump < 0 ? -2 * jump - 1 : 2 * jump);
   }
 
   return {
     snapshot(node, now, bytesMax) {
-      const known: NodeState = { ...node, trust: { ...node.trust, keys: withoutComments(node.trust.keys) } };
+      const known: NodeState = { ...node, auth: { ...node.auth, keys: withoutComments(node.auth.keys) } };
       contents = contentsOf(node);
       try {
         entire(() => {
@@ -119,7 +119,7 @@ export function createItemWriter(seen: (index: PackedIndex) => void): ItemWriter
     },
     outcome(effects) {
       writer.byte(ITEM.outcome);
-      writer.whole(sumOfEffects(effects));
+      writer.varint(sumOfEffects(effects));
     },
     ended({ error, at }) {
       writer.byte(ITEM.ended);
@@ -139,7 +139,7 @@ export function createItemWriter(seen: (index: PackedIndex) => void): ItemWriter
     try {
       write();
     } catch (error) {
-      writer.cut(begin);
+      writer.truncate(begin);
       throw error;
     }
   }
@@ -147,10 +147,10 @@ export function createItemWriter(seen: (index: PackedIndex) => void): ItemWriter
 
 /** Returns the memory used by those `indexes` that only the recording still keeps alive. */
 export function spareIndexBytes(node: NodeState, indexes: Iterable<PackedIndex>): number {
-  const held = new Set<PackedIndex | null | undefined>(node.serving.indexes.held.values());
+  const held = new Set<PackedIndex | null | undefined>(node.serving.indexes.indexes.values());
   for (const { index } of node.downloads.running.values()) held.add(index);
   held.add(node.scrub.current?.index);
-  for (const waiting of node.life.operations.waiting.values())
+  for (const waiting of node.runtime.operations.waiting.values())
     if (waiting.kind === "recheck") held.add(waiting.reading?.index);
   let sum = 0;
   for (const index of indexes) if (!held.has(index)) sum += bytesOfIndex(index);
@@ -173,8 +173,8 @@ export function* readItems(bytes: Uint8Array, before: Before): Generator<Item, v
   });
   const clocks = (): Now => {
     const { mono, wall } = before.now;
-    const moved = reader.whole();
-    const jump = reader.whole();
+    const moved = reader.varint();
+    const jump = reader.varint();
     const back = jump % 2 === 1;
     const now = { mono: mono + moved, wall: wall + moved + (back ? -(jump + 1) / 2 : jump / 2) } as Now;
     before.now = now;
@@ -200,7 +200,7 @@ export function* readItems(bytes: Uint8Array, before: Before): Generator<Item, v
         break;
       }
       case ITEM.outcome:
-        yield { kind: "outcome", sum: reader.whole() };
+        yield { kind: "outcome", sum: reader.varint() };
         break;
       case ITEM.ended:
         yield { kind: "ended", ...(reader.value() as Ended) };

@@ -96,17 +96,17 @@ function status(node: NodeState): Json {
   return {
     machine_id: config.machine,
     hostname: config.hostname,
-    run: node.peers.run,
-    state: node.life.phase,
+    run: node.membership.incarnationId,
+    state: node.runtime.phase,
     features: config.features,
     zone: config.settings.zone,
     images: catalog.committed,
     downloads: node.downloads.running.size,
-    connections: node.links.conns.size,
+    connections: node.connections.conns.size,
     peers: {
       listed: view.listed.size,
       known: countServers(view),
-      resolved: node.trust.isListWhole,
+      resolved: node.auth.isPeerListResolved,
       silent: silent(node),
       copies: copies(node),
       other_features: otherFeatures(node),
@@ -114,11 +114,11 @@ function status(node: NodeState): Json {
     datagrams_refused: {
       unlisted: view.unlisted,
       undecodable: view.undecodable,
-      from: newcomersOf(view, node.life.clock.mono),
+      from: newcomersOf(view, node.runtime.clock.mono),
     },
-    transfer: node.chores.transfer,
+    transfer: node.gc.transfer,
     conflicts: Object.fromEntries(
-      [...node.reconcile.conflicts].map(([path, { ours, theirs }]) => [path, { ours, theirs }]),
+      [...node.antiEntropy.conflicts].map(([path, { ours, theirs }]) => [path, { ours, theirs }]),
     ),
     security: securityPage(node),
     problems: problemRows(node),
@@ -130,7 +130,7 @@ function status(node: NodeState): Json {
  * Lists the committed versions whose `after` hook is running or queued. Their receipts are delayed until it finishes.
  */
 function afterPending({ hooks }: NodeState): Json {
-  return [...hooks.marks]
+  return [...hooks.persisted]
     .flatMap(([path, { owed }]) => owed.map(({ image }) => ({ path, image })))
     .toSorted((a, b) => compareVPath(a.path, b.path))
     .slice(0, AFTER_PENDING_MAX);
@@ -140,9 +140,9 @@ const AFTER_PENDING_MAX = 1_000;
 type ProblemRow = { readonly about: string; readonly what: string; readonly since: string };
 
 /** Lists the current problems. `since` is when a problem was first logged, and is reset by a restart. */
-export function problemRows({ problems: { list, telling }, life }: NodeState): readonly ProblemRow[] {
+export function problemRows({ problems: { list, log: telling }, runtime: life }: NodeState): readonly ProblemRow[] {
   return Array.from(list, ([about, what]) => {
-    return { about, what, since: rfc3339((telling.told.get(about)?.since ?? life.clock).wall) };
+    return { about, what, since: rfc3339((telling.logged.get(about)?.since ?? life.clock).wall) };
   });
 }
 
@@ -162,15 +162,15 @@ function silent(node: NodeState): Json {
 const SILENT_MAX = 1_000;
 
 /** Lists the peers that have a duplicate machine ID, because `/peers/` shows only one server per ID. */
-function copies({ gossip: { view }, life }: NodeState): Json {
-  return [...view.twins.keys()]
+function copies({ gossip: { view }, runtime: life }: NodeState): Json {
+  return [...view.duplicateIds.keys()]
     .toSorted(compareText)
     .slice(0, COPIES_MAX)
     .flatMap((address) => {
       const place = view.listed.get(address);
       if (place === undefined) return [];
-      const { name, lastMachine, heardAt } = place;
-      const last_heard = heardAt === null ? null : wallTime({ life }, heardAt);
+      const { name, lastMachine, lastSeenAt: heardAt } = place;
+      const last_heard = heardAt === null ? null : wallTime({ runtime: life }, heardAt);
       return [{ addr: address, name, machine_id: lastMachine, last_heard }];
     });
 }
@@ -187,9 +187,9 @@ function otherFeatures({ config, gossip: { view } }: NodeState): Json {
 const OTHERS_MAX = 1_000; // the same limit as for silent peers
 
 export function progressOf(node: NodeState, download: Download): { readonly [key: string]: Json } {
-  const { promised, slots } = download;
+  const { pending: promised, slots } = download;
   const stalled = isStalled(node, download);
-  const source = node.watch.images.has(promised.image);
+  const source = node.receipts.images.has(promised.image);
   const blocks = {
     new_blocks: slots?.count ?? null,
     missing_blocks: slots === null ? null : slots.count - countOf(slots, "stored"),
@@ -205,10 +205,10 @@ function downloading(node: NodeState): Json {
   const all = [...node.downloads.running.values()].toSorted((a, b) => compareVPath(a.path, b.path));
   return Object.fromEntries(
     all.map((each) => {
-      const committed = rareAt(node.catalog.rare, each.path).isMissing ? null : committedAt(node, each.path);
+      const committed = rareAt(node.catalog.sparse, each.path).isMissing ? null : committedAt(node, each.path);
       const progress = progressOf(node, each);
       const there = committed === null ? null : signedOf(committed);
-      const has_source = each.aloneSince === null;
+      const has_source = each.sourceLostSince === null;
       return [each.path, { ...progress, committed: there, has_source, ...holdOf(node, each) }];
     }),
   );
@@ -218,10 +218,10 @@ function downloading(node: NodeState): Json {
  * Describes what delays a download's commit: the canary servers that it waits for, the current canary step, and whether
  * our `check` hook is running (`is_checked`).
  */
-export function holdOf(node: NodeState, { path, promised }: Download): { readonly [key: string]: Json } {
+export function holdOf(node: NodeState, { path, pending: promised }: Download): { readonly [key: string]: Json } {
   const canary = canaryOf(node, path, promised);
   const machines = canary === null ? [] : awaited(node, canary);
-  const due = node.hooks.running.get(path)?.due;
+  const due = node.hooks.running.get(path)?.job;
   return {
     waits_for: machines.map((machine) => node.gossip.view.peers.get(machine)?.name ?? machine),
     canary: canary === null ? null : stepOf(canary),
@@ -239,12 +239,12 @@ function signedOf({ image, timestamp, signatures }: Version): Json {
 
 function baseDirs(node: NodeState): Json {
   const pages: [string, Json][] = [];
-  for (const [base, { digest, at }] of [...node.reconcile.digests].toSorted(([a], [b]) =>
+  for (const [base, { digest, at }] of [...node.antiEntropy.digests].toSorted(([a], [b]) =>
     compareVPath(a, b),
   )) {
     const entries = node.catalog.bases.get(base)?.entries;
     let running = 0;
-    for (const { promised } of entries?.values() ?? []) if (promised !== null) running += 1;
+    for (const { pending: promised } of entries?.values() ?? []) if (promised !== null) running += 1;
     const scan = { hash: digest, num_subdirs: entries?.size ?? 0, num_downloading: running, last_scan: at };
     pages.push([base, scan]);
   }
@@ -266,7 +266,7 @@ function deleted(node: NodeState): Json {
 }
 
 function watching(node: NodeState): Json {
-  return [...node.watch.paths.keys()].toSorted(compareVPath);
+  return [...node.receipts.paths.keys()].toSorted(compareVPath);
 }
 
 /** Lists the paths that other servers are watching, each with our committed image or "absent". */
@@ -285,7 +285,7 @@ function committedAt(node: NodeState, path: VPath): Version | null {
 
 function peers(node: NodeState): Json {
   return Object.fromEntries(
-    peersOf(node.gossip.view).map(({ machine, address, name, heardAt, features, zone }) => [
+    peersOf(node.gossip.view).map(({ machine, address, name, lastSeenAt: heardAt, features, zone }) => [
       machine,
       {
         id: machine,

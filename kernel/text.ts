@@ -202,5 +202,5 @@ export function isMarkdownFence(line: string): boolean {
 
 export const MARKDOWN_FENCE = {
   what: "a Markdown code fence, probably pasted with an example",
-  mend: "remove this line",
+  remedy: "remove this line",
 } as const;

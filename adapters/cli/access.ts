@@ -23,12 +23,12 @@ import { noteRefusal, noteTry } from "./output/unreachable.ts";
 export type Access = {
   readonly dialler: Dialler;
   /** Wraps a name resolver so that it records which host name led to each address. */
-  readonly naming: (names: Names) => Names;
+  readonly wrapResolver: (names: Names) => Names;
   /**
    * Returns true if a prompt may have made this process miss server responses since `since`, a `performance.now()`
    * time. If a prompt is still open, waits for the user first.
    */
-  readonly wasHeldUp: (since: number) => Promise<boolean>;
+  readonly wasBlockedByPrompt: (since: number) => Promise<boolean>;
   /** Returns true if a closed cluster has rejected all of the user's keys. */
   readonly isKeyRefused: () => boolean;
   /** Prints an ssh-agent warning, unless the same warning was already printed. */
@@ -43,7 +43,7 @@ export type AccessOptions = KeyChoice & {
   readonly isOneCluster: boolean;
   /** The user's private keys if they are already loaded, or null to load them when a server requires authentication. */
   readonly keys: readonly SigningKey[] | null;
-  readonly tell: (news: TrustNews, file: string | null) => void;
+  readonly notify: (news: TrustNews, file: string | null) => void;
   readonly warn: (warning: AgentWarning) => void;
 };
 
@@ -100,7 +100,7 @@ export function openAccess(options: AccessOptions, environment: Environment): Re
   access = {
     warn,
     isKeyRefused: () => isKeyRefused,
-    async wasHeldUp(since) {
+    async wasBlockedByPrompt(since) {
       await answered;
       if (heldUpTo === 0 || heldUpTo + CLOSED_MS <= since) return false;
       await setTimeout(AGAIN_MS);
@@ -109,7 +109,7 @@ export function openAccess(options: AccessOptions, environment: Environment): Re
     onFailure(next) {
       failed = next;
     },
-    naming: (names) => ({
+    wrapResolver: (names) => ({
       resolve(text, done, port) {
         const known = (addresses: readonly Address[]): void => {
           for (const address of addresses) if (!hosts.has(address)) hosts.set(address, hostOf(text, address));
@@ -128,13 +128,13 @@ export function openAccess(options: AccessOptions, environment: Environment): Re
         gathered.set(mayAsk, found);
         return found;
       },
-      tell(news) {
+      notify(news) {
         isKeyRefused ||= news.kind === "key_not_allowed";
         noteRefusal(news.host, news);
         for (const [address, host] of hosts) if (host === news.host) noteRefusal(address, news);
-        options.tell(news, file);
+        options.notify(news, file);
       },
-      tried: noteTry,
+      onAttempt: noteTry,
       warn,
       failed: (error) => failed(error),
     }),

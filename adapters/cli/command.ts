@@ -43,7 +43,7 @@ export type Decided<Own extends Options, Parse extends (...all: never) => unknow
 
 /** The services that the client gives to a running command. */
 export type Run = {
-  readonly voice: Voice;
+  readonly reporter: Voice;
   readonly exits: Exits;
   /**
    * Aborted when the process receives a signal. If no listener is registered, the signal terminates the process
@@ -51,19 +51,19 @@ export type Run = {
    */
   readonly stop: AbortSignal;
   /** Flags that control signal handling and final output. A command may change them before it starts its work. */
-  readonly manner: {
+  readonly behaviour: {
     /** If true, an interrupting signal prints the progress of each upload. */
-    tellsUploads: boolean;
+    reportsUploads: boolean;
     /** If true, an interrupted command exits with its own status instead of the status for the signal. */
-    endsWellAtStop: boolean;
+    keepsStatusOnSignal: boolean;
     /** Set by commands that print indefinitely, so that they are also stopped when stdout is closed. */
-    isEndless: boolean;
+    stopsOnClosedStdout: boolean;
     /** False if a child process prints the final `--json` result object instead of this process. */
-    hasResult: boolean;
+    printsResult: boolean;
   };
   readonly version: string;
   /** Loads the description of all commands and their options, from which shell completions are generated. */
-  readonly table: () => Promise<Table>;
+  readonly loadHelpModel: () => Promise<Table>;
 };
 
 /**

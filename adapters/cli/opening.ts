@@ -22,10 +22,10 @@ export function signing<Command extends ClusterOptions>(
   perform: (command: Command, voice: Voice, keys: Keys) => Promise<number>,
 ): Runner<Command> {
   return async (command, run) => {
-    const { keys, problems } = await signingKeys(command, run.voice);
-    for (const problem of problems) run.voice.trouble("keys", problem);
+    const { keys, problems } = await signingKeys(command, run.reporter);
+    for (const problem of problems) run.reporter.error("keys", problem);
     if (problems.length > 0) return run.exits.keys;
-    return (await openToUpload(command, run, keys)) ?? perform(command, run.voice, keys);
+    return (await openToUpload(command, run, keys)) ?? perform(command, run.reporter, keys);
   };
 }
 
@@ -37,8 +37,8 @@ export function reading<Command extends ReadOptions & { readonly path: VPath | n
   return (command, run) =>
     withAccess(command, run, isOneCluster(command), async () => {
       const trust = await (await import("./steps/trust.ts")).trustOf(command, command.path);
-      if (!trust.ok) return run.voice.fail("keys", trust.detail, run.exits.keys);
-      return perform(command, run.voice, trust.value, run.stop);
+      if (!trust.ok) return run.reporter.fail("keys", trust.detail, run.exits.keys);
+      return perform(command, run.reporter, trust.value, run.stop);
     });
 }
 
@@ -79,8 +79,8 @@ export async function signingKeys(
 export function openToUpload(options: ClusterOptions, run: Run, keys: Keys | null): Promise<number | null> {
   return open(options, run, keys, options.clusters.length === 1, ({ reason, message, host }) => {
     const line = `warning: ${message}`;
-    if (reason === "new_cluster") run.voice.note(line, jsonObject("warning", { reason, message: line }));
-    else run.voice.trouble(reason, message, { host });
+    if (reason === "new_cluster") run.reporter.note(line, jsonObject("warning", { reason, message: line }));
+    else run.reporter.error(reason, message, { host });
   });
 }
 
@@ -97,14 +97,14 @@ export async function openToRead(
 ): Promise<number | null> {
   await readPipes(options.identityFiles);
   return open(options, run, keys, isOneCluster, ({ reason, message, host }) => {
-    if (reason !== "new_cluster") run.voice.trouble(reason, message);
-    else run.voice.note(`warning: ${message}`, jsonObject("warning", { reason, message, host }));
+    if (reason !== "new_cluster") run.reporter.error(reason, message);
+    else run.reporter.note(`warning: ${message}`, jsonObject("warning", { reason, message, host }));
   });
 }
 
 async function open(
   { cluster, identityFiles: files, identityVariables: variables }: AccessOptions,
-  { voice, exits }: Run,
+  { reporter: voice, exits }: Run,
   keys: Keys | null,
   isOneCluster: boolean,
   tell: (line: TrustLine) => void,
@@ -114,6 +114,6 @@ async function open(
   const warn = (warning: AgentWarning): void =>
     voice.note(`warning: ${warning.message}`, jsonObject("warning", warning));
   const options = { files, variables, cluster, isOneCluster, keys, warn };
-  const opened = openAccess({ ...options, tell: (news, file) => tell(trustLine(news, file)) }, process.env);
+  const opened = openAccess({ ...options, notify: (news, file) => tell(trustLine(news, file)) }, process.env);
   return opened.ok ? null : voice.fail(opened.code, opened.detail, exits[opened.code]);
 }

@@ -31,16 +31,16 @@ const DRAW_MS = 250;
 
 const version = readVersion();
 const stop = new AbortController();
-const manner: Run["manner"] = {
-  tellsUploads: false,
-  endsWellAtStop: false,
-  isEndless: false,
-  hasResult: true,
+const manner: Run["behaviour"] = {
+  reportsUploads: false,
+  keepsStatusOnSignal: false,
+  stopsOnClosedStdout: false,
+  printsResult: true,
 };
 let isCut = false;
 const stderr = createOutput(STDERR);
 const stdout = createOutput(STDOUT, (code) => {
-  if (manner.isEndless) stop.abort();
+  if (manner.stopsOnClosedStdout) stop.abort();
   if (code === null) return;
   isCut = true;
   stderr.write(
@@ -83,14 +83,14 @@ async function perform(typed: Typed): Promise<number> {
   const command = await loadCommand(typed.kind);
   const { exits = SYSEXIT_OF, uploads = false } = command;
   const voice = usesConciseFormat(typed) ? await conciseVoiceOf(typed) : await voiceOf(typed, uploads);
-  manner.tellsUploads = uploads;
+  manner.reportsUploads = uploads;
   let interrupted: number | null = null;
   onSignal((signal, status) => {
     if (getEventListeners(stop.signal, "abort").length === 0) {
-      if (manner.tellsUploads) voice.interrupted(signal);
+      if (manner.reportsUploads) voice.interrupted(signal);
       process.exit(ended(voice, status));
     }
-    if (!manner.endsWellAtStop) interrupted = status;
+    if (!manner.keepsStatusOnSignal) interrupted = status;
     stop.abort();
   });
   const crashed = (error: unknown): number => {
@@ -103,18 +103,18 @@ async function perform(typed: Typed): Promise<number> {
   // If the event loop drains before the command finishes, Node would exit with status 0, which a script would take for
   // success.
   process.once("beforeExit", () => crash("the command is waiting for a response that can no longer arrive"));
-  const table: Run["table"] = async () => {
+  const table: Run["loadHelpModel"] = async () => {
     const describe = await loadClient();
     return tableOf((write) => describe(version, write));
   };
   const status = await command
-    .run(typed, { voice, exits, stop: stop.signal, manner, version, table })
+    .run(typed, { reporter: voice, exits, stop: stop.signal, behaviour: manner, version, loadHelpModel: table })
     .then(async (code) => {
       await voice.terminal?.prepareSummary();
       return code;
     })
     .catch(crashed);
-  return manner.hasResult ? ended(voice, interrupted ?? status) : status;
+  return manner.printsResult ? ended(voice, interrupted ?? status) : status;
 }
 
 /**

@@ -8,7 +8,7 @@ export type Chain = {
   /** The certificate followed by all its issuers. We send them all because a client may trust any of them. */
   readonly sent: readonly X509Certificate[];
   /** One path from the certificate to a root CA. If there are several, this is the path that expires last. */
-  readonly way: readonly X509Certificate[];
+  readonly validationPath: readonly X509Certificate[];
 };
 
 /** Builds the chain of `own` from `others`, which may be in any order and may include `own`. */
@@ -23,7 +23,7 @@ export function chainOf(own: X509Certificate, others: readonly X509Certificate[]
       sent.push(other); // The outer loop will also visit this issuer.
     }
   }
-  return { sent, way: longestWay(own, sent) };
+  return { sent, validationPath: longestWay(own, sent) };
 }
 
 function longestWay(own: X509Certificate, all: readonly X509Certificate[]): readonly X509Certificate[] {

@@ -23,7 +23,7 @@ const SOON_PART = 1 / 4; // Automatic renewal starts with a third of the lifetim
 
 type Pem = { readonly file: string; readonly text: string; readonly mode: number };
 type Checked =
-  | { readonly certificate: Certificate; readonly way: Chain["way"] }
+  | { readonly certificate: Certificate; readonly validationPath: Chain["validationPath"] }
   | { readonly certificate: null; readonly problems: readonly Problem[] };
 
 const remember = rememberLast<Checked>();
@@ -43,7 +43,7 @@ export function readCertificate(
   if (own === null || key === null || problems.length > 0) return { value: null, problems, warnings: [] };
   const checked = remember(JSON.stringify([own, key, authority]), () => check(own, key, authority));
   if (checked.certificate === null) return { value: null, problems: checked.problems, warnings: [] };
-  const warnings = [...datesOf(own.file, checked.way, wall), ...readableByOthers(key.file, key.mode)];
+  const warnings = [...datesOf(own.file, checked.validationPath, wall), ...readableByOthers(key.file, key.mode)];
   return { value: checked.certificate, problems: [], warnings };
 }
 
@@ -59,7 +59,7 @@ function readPem(file: string, problems: Problem[]): Pem | null {
   const [what, mend] =
     read.kind === "missing"
       ? ["no such file", "create the file, or correct its name in server.yaml"]
-      : [read.what, read.mend];
+      : [read.what, read.remedy];
   problems.push(wholeFile(file, what, mend));
   return null;
 }
@@ -77,7 +77,7 @@ function check(ownPem: Pem, keyPem: Pem, authorityPem: Pem | null): Checked {
     const mend = "install this server's certificate, and set tls-key to its private key";
     return refused(wholeFile(ownPem.file, `the certificate does not match the key ${keyPem.file}`, mend));
   }
-  const { sent, way } = chainOf(own, [...file.certificates, ...(authority?.certificates ?? [])]);
+  const { sent, validationPath: way } = chainOf(own, [...file.certificates, ...(authority?.certificates ?? [])]);
   if (
     authorityPem !== null &&
     !authority?.certificates.some((each) => sent.some((one) => one.raw.equals(each.raw)))
@@ -95,7 +95,7 @@ function check(ownPem: Pem, keyPem: Pem, authorityPem: Pem | null): Checked {
     const mend = "request a new certificate with a P-256 key or a 2048-bit RSA key";
     return refused(wholeFile(ownPem.file, what, mend));
   }
-  return { certificate, way };
+  return { certificate, validationPath: way };
 }
 
 type Certificates = {
@@ -111,7 +111,7 @@ function certificatesIn({ file, text }: Pem): Certificates {
       certificates.push(new X509Certificate(block));
     } catch {
       const line = text.slice(0, index).split("\n").length;
-      problems.push({ file, line, col: 1, what: "invalid certificate", mend: "copy the file again" });
+      problems.push({ file, line, col: 1, what: "invalid certificate", remedy: "copy the file again" });
     }
   }
   if (certificates.length === 0 && problems.length === 0)
@@ -134,7 +134,7 @@ function privateKeyIn({ file, text }: Pem): KeyObject | Problem {
 }
 
 /** Warns about the first certificate in the path that is not yet valid, has expired or will expire soon. */
-function datesOf(file: string, way: Chain["way"], wall: number): readonly Problem[] {
+function datesOf(file: string, way: Chain["validationPath"], wall: number): readonly Problem[] {
   const dates = way.map((each, at) => {
     const [from, to] = [Date.parse(each.validFrom), Date.parse(each.validTo)];
     const soon = to - Math.min(SOON_MS, (to - from) * SOON_PART);

@@ -23,7 +23,7 @@ export function readClusterKeys(path: string): Found<readonly ClusterKey[]> {
   const read = readTextFile(file, path);
   if (read.kind === "missing") return { value: [], problems: [], warnings: [] };
   if (read.kind === "wrong")
-    return { value: [], problems: [wholeFile(file, read.what, read.mend)], warnings: [] };
+    return { value: [], problems: [wholeFile(file, read.what, read.remedy)], warnings: [] };
   const { keys, problems } = remember(`${file}\0${read.bytes.toString("latin1")}`, () =>
     parseClusterKeys(file, read.bytes),
   );

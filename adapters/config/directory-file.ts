@@ -29,7 +29,7 @@ export type DirectoryFile =
       readonly directory: DirectoryConfig;
       readonly keyNames: readonly KeyName[];
       /** Settings that are probably mistakes, but which we accept because 0.6.12 does. */
-      readonly doubts: readonly Problem[];
+      readonly warnings: readonly Problem[];
       readonly locate: Locate;
     }
   | { readonly ok: false; readonly problems: readonly Problem[] };
@@ -61,16 +61,16 @@ const KEEP_RECENT_MS = 2 * 24 * 3_600_000;
 /** Parses the file. `key` is the file name without `.yaml`. */
 export function parseDirectoryFile(file: string, key: string, bytes: Uint8Array): DirectoryFile {
   const read = readOptions(file, bytes, KNOWN, "directory: /srv/images");
-  const { problems, doubts } = read;
+  const { problems, warnings: doubts } = read;
   const found = read.values === null ? null : readDirectory(key, read.values, read);
   if (found === null || problems.length > 0) return { ok: false, problems: problems.slice(0, PROBLEMS_MAX) };
-  return { ok: true, ...found, doubts, locate: locatorOf(read.values ?? new Map(), KNOWN, read.placeOf) };
+  return { ok: true, ...found, warnings: doubts, locate: locatorOf(read.values ?? new Map(), KNOWN, read.positionOf) };
 }
 
 function readDirectory(
   key: string,
   values: Values<Option>,
-  { placeOf, report, doubt }: OptionsFile<Option>,
+  { positionOf: placeOf, report, warn: doubt }: OptionsFile<Option>,
 ): { readonly directory: DirectoryConfig; readonly keyNames: readonly KeyName[] } | null {
   for (const option of REQUIRED) {
     if (!values.has(option)) report(0, `${option} is missing`, `add a line "${option}: ${EXAMPLES[option]}"`);

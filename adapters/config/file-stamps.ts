@@ -15,21 +15,21 @@ import { STAMP_WORDS } from "../../kernel/storage/call.ts";
 const TICK_MS = 2_000;
 
 export type Stamps = {
-  /** Call before reading `path`. If the read fails, call `failed` so that the next poll retries it. */
-  reads(path: string): void;
-  failed(path: string): void;
+  /** Call before reading `path`. If the read fails, call `readFailed` so that the next poll retries it. */
+  beforeRead(path: string): void;
+  readFailed(path: string): void;
   /** Returns true if `path` has not changed since it was last read. */
-  holds(path: string): boolean;
+  isUnchanged(path: string): boolean;
   /** Returns true if no tracked path has changed since it was last read. */
-  allHold(): boolean;
+  allUnchanged(): boolean;
   /** Stops tracking every path that is not in `paths`. */
-  keep(paths: ReadonlySet<string>): void;
+  retainOnly(paths: ReadonlySet<string>): void;
 };
 
 /** The last fingerprint of a path. `name` is the NUL-terminated path for system calls. */
 type Seen = {
   readonly name: Buffer;
-  readonly stamp: Uint32Array;
+  readonly fingerprint: Uint32Array;
   readonly since: number;
   isSettled: boolean;
 };
@@ -37,24 +37,24 @@ type Seen = {
 export function createStamps(mono: () => number = () => performance.now()): Stamps {
   const seen = new Map<string, Seen | null>();
   return {
-    reads(path) {
+    beforeRead(path) {
       const known = seen.get(path) ?? null;
       const name = known?.name ?? Buffer.from(`${path}\0`);
       if (!look(name)) seen.set(path, null);
-      else if (known !== null && isNow(known.stamp)) known.isSettled = mono() - known.since >= TICK_MS;
-      else seen.set(path, { name, stamp: now.slice(), since: mono(), isSettled: false });
+      else if (known !== null && isNow(known.fingerprint)) known.isSettled = mono() - known.since >= TICK_MS;
+      else seen.set(path, { name, fingerprint: now.slice(), since: mono(), isSettled: false });
     },
-    failed: (path) => void seen.set(path, null),
-    holds: (path) => holds(seen.get(path) ?? null),
-    allHold: () => [...seen.values()].every(holds),
-    keep(paths) {
+    readFailed: (path) => void seen.set(path, null),
+    isUnchanged: (path) => holds(seen.get(path) ?? null),
+    allUnchanged: () => [...seen.values()].every(holds),
+    retainOnly(paths) {
       for (const path of seen.keys()) if (!paths.has(path)) seen.delete(path);
     },
   };
 }
 
 function holds(known: Seen | null): boolean {
-  return known !== null && known.isSettled && look(known.name) && isNow(known.stamp);
+  return known !== null && known.isSettled && look(known.name) && isNow(known.fingerprint);
 }
 
 /**

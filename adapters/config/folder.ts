@@ -30,9 +30,9 @@ export type Folder = {
   readonly peers: readonly PeerEntry[];
   readonly settings: ServerSettings;
   /** Warnings about suspicious options, which we interpret as 0.6.12 and our earlier releases do. */
-  readonly odd: readonly Problem[];
+  readonly optionWarnings: readonly Problem[];
   /** Finds the line and column of an option in `server.yaml` or a file in `configs/`. Keyed by file path. */
-  readonly places: ReadonlyMap<string, Locate>;
+  readonly locators: ReadonlyMap<string, Locate>;
 };
 export type ReadFolder = {
   /** Security options from `server.yaml`, available even if other files are invalid. */
@@ -40,13 +40,13 @@ export type ReadFolder = {
 } & (
   | {
       readonly ok: true;
-      readonly folder: Folder;
+      readonly config: Folder;
       readonly warnings: readonly Problem[];
       /**
        * Errors that do not prevent start-up, as in 0.6.12: missing or unreadable keys, suspicious options and ignored
        * files.
        */
-      readonly doubts: readonly Problem[];
+      readonly toleratedProblems: readonly Problem[];
     }
   | { readonly ok: false; readonly problems: readonly Problem[]; readonly warnings: readonly Problem[] }
 );
@@ -55,7 +55,7 @@ type Log = { readonly problems: Problem[]; readonly warnings: Problem[] };
 
 /** Returns the position of the first option in `paths` that `file` sets, or line 1 if it sets none. */
 export function placeIn(
-  places: Folder["places"],
+  places: Folder["locators"],
   file: string,
   ...paths: readonly OptionPath[]
 ): Pick<Problem, "file" | "line" | "col"> {
@@ -71,19 +71,19 @@ export function placeIn(
 export function readFolder(path: string, db: string): ReadFolder {
   const log: Log = { problems: [], warnings: [] };
   const places = new Map<string, Locate>();
-  const { directories, wrong, keyNames, odd: ofDirectories } = readDirectories(path, db, log, places);
+  const { directories, invalidKeys: wrong, keyNames, optionWarnings: ofDirectories } = readDirectories(path, db, log, places);
   const ring = readKeyFiles(path);
   const keys = ringOf(ring.files);
   log.warnings.push(...ring.warnings);
   const { peers } = peersIn(path, log, log.warnings);
-  const { settings, security, doubts: ofServer, locate } = readServerFile(path, log);
+  const { settings, security, warnings: ofServer, locate } = readServerFile(path, log);
   places.set(join(path, "server.yaml"), locate);
   const odd = [...ofDirectories, ...ofServer];
-  log.warnings.push(...readerGaps(path, { settings, directories, keys, places }, wrong));
+  log.warnings.push(...readerGaps(path, { settings, directories, keys, locators: places }, wrong));
   const gaps = keyNames.flatMap(({ file, name, line, col }): readonly Problem[] => {
     const mend = keyAdvice(path, name);
     const isThere = keys.named.has(name) || keys.ending.some((each) => each.name === name);
-    return isThere ? [] : [{ file, line, col, what: `key ${shown(name)} not found`, mend }];
+    return isThere ? [] : [{ file, line, col, what: `key ${shown(name)} not found`, remedy: mend }];
   });
   const { problems, warnings } = log;
   // Errors in retired keys can be fatal without breaking compatibility, because 0.6.12 has no retired keys.
@@ -99,9 +99,9 @@ export function readFolder(path: string, db: string): ReadFolder {
     return { ok: false, problems: [...problems, ...doubts], warnings: [...unread, ...warnings], security };
   return {
     ok: true,
-    folder: { directories, keys, peers, settings, odd, places },
+    config: { directories, keys, peers, settings, optionWarnings: odd, locators: places },
     warnings,
-    doubts: [...unread, ...doubts],
+    toleratedProblems: [...unread, ...doubts],
     security,
   };
 }
@@ -136,14 +136,14 @@ function keyAdvice(path: string, name: string): string {
  */
 function readerGaps(
   path: string,
-  { settings, directories, keys: { named, ending }, places }: Omit<Folder, "peers" | "odd">,
+  { settings, directories, keys: { named, ending }, locators: places }: Omit<Folder, "peers" | "optionWarnings">,
   wrong: ReadonlySet<string>,
 ): readonly Problem[] {
   const { enforceDownloadKeys, directories: own } = settings;
   const noDirectory = (option: string, key: string): Problem => ({
     ...placeIn(places, join(path, "server.yaml"), [option, key]),
     what: `${option} lists ${shown(key)}, which is not a base directory on this server`,
-    mend: "use the name of a file in configs/ without the .yaml extension",
+    remedy: "use the name of a file in configs/ without the .yaml extension",
   });
   const strange = [...own.keys()].filter(
     (key) => !wrong.has(key) && !directories.some((each) => each.key === key),
@@ -159,7 +159,7 @@ function readerGaps(
       .map((name) => ({
         ...placeIn(places, join(path, "configs", `${key}.yaml`), ["download-keys", name]),
         what: `key ${shown(name)} in download-keys not found`,
-        mend: keyAdvice(path, name),
+        remedy: keyAdvice(path, name),
       }));
   });
   return [...unknown, ...gaps];
@@ -171,14 +171,14 @@ function readServerFile(path: string, log: Log): ServerFileContent {
   const nothing: ServerFileContent = {
     settings: DEFAULT_SETTINGS,
     security: NO_SECURITY,
-    doubts: [],
+    warnings: [],
     locate: () => null,
   };
   const file = join(path, "server.yaml");
   const read = readTextFile(file, path);
   if (read.kind === "missing") return nothing;
   if (read.kind === "wrong") {
-    log.problems.push(wholeFile(file, read.what, read.mend));
+    log.problems.push(wholeFile(file, read.what, read.remedy));
     return nothing;
   }
   if (read.bytes.length === 0)
@@ -211,7 +211,7 @@ function peersIn(path: string, log: Log, rubbish: Problem[]): FoundPeers {
     return nothing;
   }
   if (read.kind === "wrong") {
-    log.problems.push(wholeFile(file, read.what, read.mend));
+    log.problems.push(wholeFile(file, read.what, read.remedy));
     return nothing;
   }
   const foreign = foreignEncoding(file, read.bytes);
@@ -241,9 +241,9 @@ function readDirectories(
 ): {
   readonly directories: readonly DirectoryConfig[];
   /** Keys of the base directories whose files are invalid. */
-  readonly wrong: ReadonlySet<string>;
+  readonly invalidKeys: ReadonlySet<string>;
   readonly keyNames: readonly (KeyName & { file: string })[];
-  readonly odd: readonly Problem[];
+  readonly optionWarnings: readonly Problem[];
 } {
   const odd: Problem[] = [];
   const wrong = new Set<string>();
@@ -251,8 +251,8 @@ function readDirectories(
   const keyNames: (KeyName & { file: string })[] = [];
   const places: Place[] = [];
   const own: readonly OwnFolder[] = [
-    { name: "database directory", place: truePath(db) },
-    { name: "configuration directory", place: truePath(path) },
+    { name: "database directory", realPath: truePath(db) },
+    { name: "configuration directory", realPath: truePath(path) },
   ];
   const folder = join(path, "configs");
   const names = namesIn(folder, log.problems);
@@ -277,7 +277,7 @@ function readDirectories(
     const read = readTextFile(file, path);
     if (read.kind === "missing") continue; // Deleted since the directory was listed.
     if (read.kind === "wrong") {
-      log.problems.push(wholeFile(file, read.what, read.mend));
+      log.problems.push(wholeFile(file, read.what, read.remedy));
       wrong.add(key);
       continue;
     }
@@ -287,27 +287,27 @@ function readDirectories(
       wrong.add(key);
       continue;
     }
-    odd.push(...parsed.doubts);
+    odd.push(...parsed.warnings);
     located.set(file, parsed.locate);
     const atRoot = (problem: Problem): Problem => ({ ...problem, ...parsed.locate("directory") });
     const place = truePath(parsed.directory.root);
     log.problems.push(...own.flatMap((each) => clash(file, parsed.directory.root, place, each)).map(atRoot));
     log.warnings.push(...places.flatMap((other) => mixture(file, place, other)).map(atRoot));
-    places.push({ key, place });
+    places.push({ key, realPath: place });
     directories.push(parsed.directory);
     keyNames.push(...parsed.keyNames.map((keyName) => ({ ...keyName, file })));
   }
-  return { directories: directories.sort((a, b) => compareText(a.key, b.key)), wrong, keyNames, odd };
+  return { directories: directories.sort((a, b) => compareText(a.key, b.key)), invalidKeys: wrong, keyNames, optionWarnings: odd };
 }
 
 /** The database or configuration directory, which uploads must never write to. */
-type OwnFolder = { readonly name: string; readonly place: string };
+type OwnFolder = { readonly name: string; readonly realPath: string };
 
 /** Returns an error if a base directory overlaps the database or configuration directory. */
 function clash(file: string, root: string, place: string, own: OwnFolder): readonly Problem[] {
-  const overlap = overlapOf(place, own.place);
+  const overlap = overlapOf(place, own.realPath);
   if (overlap === null) return [];
-  const what = `directory ${shown(root)} ${overlap} the ${own.name} ${shown(own.place)}`;
+  const what = `directory ${shown(root)} ${overlap} the ${own.name} ${shown(own.realPath)}`;
   return [
     wholeFile(
       file,
@@ -317,11 +317,11 @@ function clash(file: string, root: string, place: string, own: OwnFolder): reado
   ];
 }
 
-type Place = { readonly key: string; readonly place: string };
+type Place = { readonly key: string; readonly realPath: string };
 
 /** Returns a warning if two base directories overlap. */
 function mixture(file: string, place: string, other: Place): readonly Problem[] {
-  const overlap = overlapOf(place, other.place);
+  const overlap = overlapOf(place, other.realPath);
   if (overlap === null) return [];
   const [what, why] =
     overlap === "is"

@@ -12,7 +12,7 @@ import { NOT_EXPANDED, type Problem, shown, UNEXPANDED } from "./problem.ts";
 /** Returns a warning for each hook that cannot be started. `path` is the configuration directory. */
 export function hookWarnings(
   path: string,
-  { settings, places }: Pick<Folder, "settings" | "places">,
+  { settings, locators: places }: Pick<Folder, "settings" | "locators">,
 ): readonly Problem[] {
   const file = join(path, "server.yaml");
   const found = new Map<string, Problem>(); // Deduplicates: directories may inherit the same setting.
@@ -22,7 +22,7 @@ export function hookWarnings(
     const warn = (what: string, mend: string, at: string = event): void => {
       const place =
         key === null ? placeIn(places, file, [at]) : placeIn(places, file, ["directories", key, at], [at]);
-      found.set(`${place.line}:${what}`, { ...place, what, mend });
+      found.set(`${place.line}:${what}`, { ...place, what, remedy: mend });
     };
     const { command, directory = null } = hook;
     const outside = directory === null ? null : folderTrouble(directory);

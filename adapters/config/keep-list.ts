@@ -31,7 +31,7 @@ export function listPlace({
 /** Returns the text of a keep list, or the reason why it could not be read. */
 export function readKeepList(file: string): KeepFile {
   const text = textOf(file);
-  return typeof text === "string" ? keepText(text) : { kind: "unread", why: `${text.what}: ${text.mend}` };
+  return typeof text === "string" ? keepText(text) : { kind: "unread", why: `${text.what}: ${text.remedy}` };
 }
 
 /** Adds the NFC and NFD forms of the text, because macOS and Linux normalise accented file names differently. */
@@ -43,7 +43,7 @@ function keepText(text: string): Extract<KeepFile, { kind: "text" }> {
 function textOf(file: string): string | Problem {
   const read = readTextFile(file);
   if (read.kind === "read") return decodeText(file, read.bytes);
-  if (read.kind === "wrong") return wholeFile(file, read.what, read.mend);
+  if (read.kind === "wrong") return wholeFile(file, read.what, read.remedy);
   return wholeFile(file, "no such file", "create it; to keep nothing, leave it empty");
 }
 
@@ -56,7 +56,7 @@ export function keepListProblems(directories: readonly DirectoryConfig[]): reado
     if (!autoClean || file === null) return [];
     const text = textOf(file);
     if (typeof text !== "string")
-      return [{ ...text, mend: `${text.mend}; nothing is removed from ${key} until you fix this` }];
+      return [{ ...text, remedy: `${text.remedy}; nothing is removed from ${key} until you fix this` }];
     const { unread } = meaningOf(parseKeepList(keepText(text), listPlace(directory)), imagesBelow(root));
     const mend = `write ${formOf(numLevels)}, or comment out the line with #`;
     return unread.map((each) => ({
@@ -66,7 +66,7 @@ export function keepListProblems(directories: readonly DirectoryConfig[]): reado
       what: isMarkdownFence(each.text)
         ? MARKDOWN_FENCE.what
         : `not a valid path under ${key}: ${shown(each.text)}`,
-      mend: `${isMarkdownFence(each.text) ? MARKDOWN_FENCE.mend : mend}; nothing is removed from ${key} until you fix this`,
+      remedy: `${isMarkdownFence(each.text) ? MARKDOWN_FENCE.remedy : mend}; nothing is removed from ${key} until you fix this`,
     }));
   });
 }

@@ -33,15 +33,15 @@ export type FoundKeyFiles = {
   readonly warnings: readonly Problem[];
 };
 
-/** File access for loading keys, with or without a cache. `keysIn` returns null if the file does not exist. */
+/** File access for loading keys, with or without a cache. `readKeys` returns null if the file does not exist. */
 type Reading = {
-  readonly namesIn: typeof namesIn;
-  readonly keysIn: (file: string) => PublicKeys | null;
+  readonly listDirectory: typeof namesIn;
+  readonly readKeys: (file: string) => PublicKeys | null;
 };
 
 /** Reads all key files once. `path` is the configuration directory. */
 export function readKeyFiles(path: string): FoundKeyFiles {
-  return gather(path, { namesIn, keysIn: (file) => keysOf(file, readTextFile(file, path)) });
+  return gather(path, { listDirectory: namesIn, readKeys: (file) => keysOf(file, readTextFile(file, path)) });
 }
 
 /**
@@ -52,32 +52,32 @@ export function followKeyFiles(path: string, stamps: Stamps = createStamps()): (
   let last: FoundKeyFiles | null = null;
   let met = new Set<string>();
   const reading: Reading = {
-    namesIn(folder, problems) {
+    listDirectory(folder, problems) {
       met.add(folder);
-      stamps.reads(folder);
+      stamps.beforeRead(folder);
       const { length } = problems;
       const names = namesIn(folder, problems);
-      if (problems.length > length) stamps.failed(folder);
+      if (problems.length > length) stamps.readFailed(folder);
       return names;
     },
-    keysIn(file) {
+    readKeys(file) {
       met.add(file);
       const before = known.get(file) ?? null;
-      if (before !== null && stamps.holds(file)) return before;
-      stamps.reads(file);
+      if (before !== null && stamps.isUnchanged(file)) return before;
+      stamps.beforeRead(file);
       const read = readTextFile(file, path);
-      if (read.kind === "wrong") stamps.failed(file);
+      if (read.kind === "wrong") stamps.readFailed(file);
       const keys = keysOf(file, read);
       known.set(file, keys);
       return keys;
     },
   };
   return () => {
-    if (last !== null && stamps.allHold()) return last;
+    if (last !== null && stamps.allUnchanged()) return last;
     met = new Set([path]);
-    stamps.reads(path); // A dangling symlink has no fingerprint, so watch its directory to notice it.
+    stamps.beforeRead(path); // A dangling symlink has no fingerprint, so watch its directory to notice it.
     last = gather(path, reading);
-    stamps.keep(met);
+    stamps.retainOnly(met);
     for (const file of known.keys()) if (!met.has(file)) known.delete(file);
     return last;
   };
@@ -88,7 +88,7 @@ function gather(path: string, reading: Reading): FoundKeyFiles {
   const problems: Problem[] = [];
   const warnings: Problem[] = [];
   const add = (file: string, name: string | null, isRetired: boolean): void => {
-    const found = reading.keysIn(file);
+    const found = reading.readKeys(file);
     if (found === null) return;
     const { keys, ending, comments } = found;
     files.set(file, { name, isRetired, keys: isRetired ? [] : keys, ending, comments });
@@ -101,7 +101,7 @@ function gather(path: string, reading: Reading): FoundKeyFiles {
   add(join(path, MASTER), null, false);
   for (const folder of ["keys", RETIRED]) {
     const isRetired = folder === RETIRED;
-    for (const name of reading.namesIn(join(path, folder), problems) ?? []) {
+    for (const name of reading.listDirectory(join(path, folder), problems) ?? []) {
       if (name.startsWith(".") || !name.endsWith(KEY_END)) continue;
       add(
         join(path, folder, name),
@@ -131,6 +131,6 @@ export function ringOf(files: KeyFiles): KeyRing {
 function keysOf(file: string, read: ReadFile): PublicKeys | null {
   if (read.kind === "missing") return null;
   if (read.kind === "read") return parsePublicKeys(file, read.bytes);
-  const problems = [wholeFile(file, read.what, read.mend)];
+  const problems = [wholeFile(file, read.what, read.remedy)];
   return { keys: [], ending: [], comments: new Map(), problems, warnings: [] };
 }

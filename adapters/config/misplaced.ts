@@ -42,6 +42,6 @@ function withPlace(
 ): readonly Problem[] {
   const unknown = new Set(Array.from(spellingsOf(others).keys(), unknownOption));
   return problems.map((each) =>
-    unknown.has(each.what) ? { ...each, mend: `${where}: move it there` } : each,
+    unknown.has(each.what) ? { ...each, remedy: `${where}: move it there` } : each,
   );
 }

@@ -27,10 +27,10 @@ export type OptionsFile<Option extends string> = {
   /** Errors found so far. `report` appends to this list. */
   readonly problems: Problem[];
   readonly report: Report;
-  /** Values that are accepted but are probably mistakes. `doubt` appends to this list. */
-  readonly doubts: readonly Problem[];
-  readonly doubt: Report;
-  readonly placeOf: Places;
+  /** Values that are accepted but are probably mistakes. `warn` appends to this list. */
+  readonly warnings: readonly Problem[];
+  readonly warn: Report;
+  readonly positionOf: Places;
 };
 
 export type Report = (offset: number, what: string, mend: string) => void;
@@ -88,12 +88,12 @@ export function readOptions<Option extends string>(
     const { line, col } = lines.linePos(offset);
     return { line: Math.max(line, 1), col: Math.max(col, 1) };
   };
-  const report: Report = (offset, what, mend) => problems.push({ file, ...placeOf(offset), what, mend });
+  const report: Report = (offset, what, mend) => problems.push({ file, ...placeOf(offset), what, remedy: mend });
   const doubts: Problem[] = [];
-  const doubt: Report = (offset, what, mend) => doubts.push({ file, ...placeOf(offset), what, mend });
+  const doubt: Report = (offset, what, mend) => doubts.push({ file, ...placeOf(offset), what, remedy: mend });
   const refused = (why: readonly Problem[]): OptionsFile<Option> => {
     problems.push(...why);
-    return { values: null, problems, report, doubts, doubt, placeOf };
+    return { values: null, problems, report, warnings: doubts, warn: doubt, positionOf: placeOf };
   };
   if (bytes.length > OPTIONS_FILE_BYTES_MAX)
     return refused([wholeFile(file, `larger than ${OPTIONS_FILE_BYTES_MAX} bytes`, "reduce its size")]);
@@ -128,8 +128,8 @@ export function readOptions<Option extends string>(
   if (second !== undefined && problems.length === 0) {
     report(second.range[0], "more than one YAML document", "keep one mapping in each file");
   }
-  const values = problems.length > 0 ? null : readValues(first ?? null, known, { placeOf, report, example });
-  return { values, problems, report, doubts, doubt, placeOf };
+  const values = problems.length > 0 ? null : readValues(first ?? null, known, { positionOf: placeOf, report, example });
+  return { values, problems, report, warnings: doubts, warn: doubt, positionOf: placeOf };
 }
 
 export function unknownOption(name: string): string {
@@ -269,13 +269,13 @@ function strangeBlanks(file: string, text: string): readonly Problem[] {
 }
 const LINE = /^(\s*(?:-\s+)?(?:[\w-]+\s*:\s*)?)(.*)$/;
 
-type Reading = { readonly placeOf: Places; readonly report: Report; readonly example: string };
+type Reading = { readonly positionOf: Places; readonly report: Report; readonly example: string };
 
 /** Returns the options in the document's top-level mapping, or null if the document is not a mapping. */
 function readValues<Option extends string>(
   document: Document.Parsed | null,
   known: ReadonlyMap<string, Option>,
-  { placeOf, report, example }: Reading,
+  { positionOf: placeOf, report, example }: Reading,
 ): Values<Option> | null {
   const top = document?.contents ?? null;
   if (document === null || top === null || (isScalar(top) && top.value === "")) return new Map();

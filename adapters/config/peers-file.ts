@@ -46,12 +46,12 @@ export function parsePeers(
     for (const host of hostsOf(whole)) {
       if (peers.length === PEER_ENTRIES_MAX) {
         const what = `more than ${PEER_ENTRIES_MAX} hosts`;
-        warnings.push({ ...at, what, mend: "remove some; the rest of the file is ignored" });
+        warnings.push({ ...at, what, remedy: "remove some; the rest of the file is ignored" });
         return { peers, warnings };
       }
       const entry = parsePeer(host);
       if (typeof entry !== "string") peers.push(entry);
-      else warnings.push({ ...at, what: `${entry} ${shown(host)}, line skipped`, mend: MEND });
+      else warnings.push({ ...at, what: `${entry} ${shown(host)}, line skipped`, remedy: MEND });
     }
   }
   return { peers, warnings };

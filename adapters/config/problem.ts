@@ -8,16 +8,16 @@ export type Problem = {
   /** Column in UTF-16 code units, starting at 1. */
   readonly col: number;
   readonly what: string;
-  readonly mend: string;
+  readonly remedy: string;
 };
 
-export function printProblem({ file, line, col, what, mend }: Problem): string {
+export function printProblem({ file, line, col, what, remedy: mend }: Problem): string {
   return escaped(`${file}:${line}:${col}: ${what}: ${mend}`);
 }
 
 /** Returns a problem that concerns the whole file rather than one line. */
 export function wholeFile(file: string, what: string, mend: string): Problem {
-  return { file, line: 1, col: 1, what, mend };
+  return { file, line: 1, col: 1, what, remedy: mend };
 }
 
 /** Matches `~` and environment variables in a path, which only a shell would expand. */

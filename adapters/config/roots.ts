@@ -11,13 +11,13 @@ import { NOT_EXPANDED, type Problem, shown, UNEXPANDED } from "./problem.ts";
 /** Returns a warning for each unusable base directory. `path` is the configuration directory. */
 export function rootWarnings(
   path: string,
-  { directories, places }: Pick<Folder, "directories" | "places">,
+  { directories, locators: places }: Pick<Folder, "directories" | "locators">,
 ): readonly Problem[] {
   return directories.flatMap(({ key, root }) => {
     const what = rootTrouble(root);
     if (what === null) return [];
     const place = placeIn(places, join(path, "configs", `${key}.yaml`), ["directory"]);
-    return [{ ...place, what: `directory ${shown(root)}: ${what[0]}`, mend: what[1] }];
+    return [{ ...place, what: `directory ${shown(root)}: ${what[0]}`, remedy: what[1] }];
   });
 }
 

@@ -58,13 +58,13 @@ export type ServerFile =
       readonly ok: true;
       readonly settings: ServerSettings;
       readonly security: SecurityOptions;
-      readonly doubts: readonly Problem[];
+      readonly warnings: readonly Problem[];
       readonly locate: Locate;
     }
   | { readonly ok: false; readonly problems: readonly Problem[] };
 
 export function parseServerFile(file: string, bytes: Uint8Array): ServerFile {
-  const { values, problems, report, doubts, doubt, placeOf } = readOptions(file, bytes, KNOWN, "zone: NAME");
+  const { values, problems, report, warnings: doubts, warn: doubt, positionOf: placeOf } = readOptions(file, bytes, KNOWN, "zone: NAME");
   if (values === null) return { ok: false, problems: problems.slice(0, PROBLEMS_MAX) };
   const reader = readersOf(values, report);
   const { textAt, number, names } = reader;
@@ -86,7 +86,7 @@ export function parseServerFile(file: string, bytes: Uint8Array): ServerFile {
   };
   const security = readSecurity(values, reader, report);
   if (problems.length > 0) return { ok: false, problems: problems.slice(0, PROBLEMS_MAX) };
-  return { ok: true, settings, security, doubts, locate: locatorOf(values, KNOWN, placeOf) };
+  return { ok: true, settings, security, warnings: doubts, locate: locatorOf(values, KNOWN, placeOf) };
 }
 
 type Option = (typeof SERVER_OPTIONS)[number];

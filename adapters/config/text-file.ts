@@ -11,7 +11,7 @@ import { type Problem, wholeFile } from "./problem.ts";
 export type ReadFile =
   | { readonly kind: "read"; readonly bytes: Buffer; readonly mode: number }
   | { readonly kind: "missing" }
-  | { readonly kind: "wrong"; readonly what: string; readonly mend: string };
+  | { readonly kind: "wrong"; readonly what: string; readonly remedy: string };
 
 export const FILE_BYTES_MAX = 1024 * 1024; // About a thousand times the size of a typical file.
 
@@ -30,7 +30,7 @@ export function readTextFile(path: string, inside: string | null = null): ReadFi
         return {
           kind: "wrong",
           what: "a symbolic link to a file outside its directory",
-          mend: "copy the file into the directory",
+          remedy: "copy the file into the directory",
         };
       }
     }
@@ -41,15 +41,15 @@ export function readTextFile(path: string, inside: string | null = null): ReadFi
   try {
     const stat = fstatSync(fd);
     if (!stat.isFile())
-      return { kind: "wrong", what: "not a regular file", mend: "replace it with a regular file" };
+      return { kind: "wrong", what: "not a regular file", remedy: "replace it with a regular file" };
     if (stat.size > FILE_BYTES_MAX) {
-      return { kind: "wrong", what: `larger than ${FILE_BYTES_MAX} bytes`, mend: "reduce its size" };
+      return { kind: "wrong", what: `larger than ${FILE_BYTES_MAX} bytes`, remedy: "reduce its size" };
     }
     // Retry with the largest buffer if the file has grown, or if `stat` does not report its real size.
     let bytes = readUpTo(fd, stat.size + 1);
     if (bytes.length > stat.size) bytes = readUpTo(fd, FILE_BYTES_MAX + 1);
     if (bytes.length > FILE_BYTES_MAX) {
-      return { kind: "wrong", what: `larger than ${FILE_BYTES_MAX} bytes`, mend: "reduce its size" };
+      return { kind: "wrong", what: `larger than ${FILE_BYTES_MAX} bytes`, remedy: "reduce its size" };
     }
     return { kind: "read", bytes, mode: stat.mode & 0o7777 };
   } catch (error) {
@@ -102,7 +102,7 @@ export function decodeText(file: string, bytes: Uint8Array): string | Problem {
   // Find the invalid line by splitting as Latin-1, which keeps every byte and has the same line endings as UTF-8.
   const lines = linesOf(Buffer.from(bytes).toString("latin1"));
   const at = lines.findIndex((line) => utf8Decode(Buffer.from(line, "latin1")) === null);
-  return { file, line: at + 1, col: 1, what: "the line is not valid UTF-8", mend: "save the file as UTF-8" };
+  return { file, line: at + 1, col: 1, what: "the line is not valid UTF-8", remedy: "save the file as UTF-8" };
 }
 
 /** Rejects UTF-16 and binary files. This weaker check is for files whose comments may be in any encoding. */
@@ -152,7 +152,7 @@ export function strangeBlank(file: string, line: number, offset: number, piece: 
     line,
     col: offset + at + 1,
     what: `${name} where a space is expected`,
-    mend: "replace it with an ordinary space",
+    remedy: "replace it with an ordinary space",
   };
 }
 
@@ -160,13 +160,13 @@ function ofErrno(error: unknown, path: string): ReadFile {
   const code = errnoOf(error);
   if (code === "ENOENT" && !isLink(path)) return { kind: "missing" };
   if (code === "ENOENT")
-    return { kind: "wrong", what: "a symbolic link to a missing file", mend: "remove it, or fix its target" };
+    return { kind: "wrong", what: "a symbolic link to a missing file", remedy: "remove it, or fix its target" };
   if (code === "ELOOP")
-    return { kind: "wrong", what: "a symbolic link loop", mend: "replace it with a regular file" };
+    return { kind: "wrong", what: "a symbolic link loop", remedy: "replace it with a regular file" };
   if (code === "EACCES") {
-    return { kind: "wrong", what: "not readable", mend: "give the user that runs this program read access" };
+    return { kind: "wrong", what: "not readable", remedy: "give the user that runs this program read access" };
   }
-  return { kind: "wrong", what: `not readable (${code})`, mend: "replace it with a regular file" };
+  return { kind: "wrong", what: `not readable (${code})`, remedy: "replace it with a regular file" };
 }
 
 function isLink(path: string): boolean {

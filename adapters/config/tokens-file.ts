@@ -22,7 +22,7 @@ export function readTokens(folder: string): Tokens {
   const file = join(folder, PAGE_TOKENS);
   const read = readTextFile(file, folder);
   if (read.kind === "missing") return { tokens: [], problems: [] };
-  if (read.kind === "wrong") return { tokens: [], problems: [wholeFile(file, read.what, read.mend)] };
+  if (read.kind === "wrong") return { tokens: [], problems: [wholeFile(file, read.what, read.remedy)] };
   const tokens: NamedToken[] = [];
   const problems: Problem[] = [];
   for (const [at, line] of linesOf(read.bytes.toString("utf8")).entries()) {

@@ -95,13 +95,13 @@ export async function runDaemon(settings: DaemonSettings): Promise<number> {
   recording = openRecording({
     machine: { step: (event, at) => step(node, event, at), wakeAt: () => wakeAt(node) },
     node,
-    folder: join(settings.db, "recordings"),
+    directory: join(settings.db, "recordings"),
     file: settings.recordFile,
     version,
     log,
   });
   process.on("SIGUSR2", recording.save);
-  const tell = createServiceManager({ environment: process.env, words: () => healthWords(node) });
+  const tell = createServiceManager({ environment: process.env, statusText: () => healthWords(node) });
   log.trace("starting", { version, machine_id: config.machine, pid: process.pid, node: process.version });
   for (const warning of settings.warnings) log.trace("config_warning", { warning });
   guardLock(settings.db);
@@ -123,30 +123,30 @@ export async function runDaemon(settings: DaemonSettings): Promise<number> {
       },
       page: withVersionKeys(
         (path) => statusPage(node, path),
-        () => node.trust.keys,
+        () => node.auth.keys,
       ),
       metrics: () => metricsOf(node),
       health: (path) => healthOf(node, path),
-      people: {
+      dashboard: {
         overview: (paths) => overviewOf(node, paths),
         paths: (after) => pathsAfter(node, after),
-        run: node.peers.run,
+        run: node.membership.incarnationId,
         lastHeard: (address) => lastHeard(node, address),
       },
       changeLog: openChangeLog(settings.db, wall),
-      tell,
+      notifyServiceManager: tell,
       db: settings.db,
       keyring: settings.keyring,
       access: {
         mayOpen: (proof) => mayOpen(node, proof),
         pageFor: (proof, target, elsewhere) => pageFor(node, proof, target, elsewhere),
       },
-      questionFor: (proof, target) => questionFor(node, proof, target),
+      remoteQueryFor: (proof, target) => questionFor(node, proof, target),
       statusRelay: { machine: config.machine, plan: (userKeys, url) => planRelay(node, userKeys, url) },
       speaksTls: (address) => speaksTls(node, address),
       files: settings.files,
       log,
-      about: {
+      logFields: {
         machine_id: config.machine,
         hostname: config.hostname,
         version,

@@ -59,7 +59,7 @@ function addToken({
 }: Extract<KeyCommand, { kind: "add_token" }>): Printed {
   const file = join(configBaseDir, PAGE_TOKENS);
   const before = readTextFile(file, configBaseDir);
-  if (before.kind === "wrong") return refused(78, wholeFile(file, before.what, before.mend));
+  if (before.kind === "wrong") return refused(78, wholeFile(file, before.what, before.remedy));
   if (readTokens(configBaseDir).tokens.some((each) => each.name === name))
     return refused(
       74,
@@ -98,7 +98,7 @@ function addKey(link: string): Printed {
     const [what, mend] =
       read.kind === "missing"
         ? ["no such file", "generate the first key without --add"]
-        : [read.what, read.mend];
+        : [read.what, read.remedy];
     return refused(78, wholeFile(link, what, mend));
   }
   const { keys, problems } = parseClusterKeys(link, read.bytes);

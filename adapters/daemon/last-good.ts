@@ -16,9 +16,9 @@ export type Complaint = {
    *   are no errors
    * @param effects  the consequence of each file's errors, by path
    */
-  hear(problems: readonly Problem[], log: Log, warnings?: readonly Problem[], effects?: Effects): void;
+  update(problems: readonly Problem[], log: Log, warnings?: readonly Problem[], effects?: Effects): void;
   /** Returns an event with the current problem if it has changed since the last call. */
-  takeNews(): readonly Event[];
+  takeEvents(): readonly Event[];
 };
 
 type Effects = ReadonlyMap<string, string>;
@@ -49,7 +49,7 @@ export function createComplaint(files: OperatorFiles): Complaint {
   let heard = "";
   let news: readonly Event[] = [];
   return {
-    hear(problems, log, warnings = [], effects = new Map()) {
+    update(problems, log, warnings = [], effects = new Map()) {
       const complaint = [...[...problems, ...warnings].map(printProblem), ...effects.values()].join("\n");
       if (complaint === heard) return;
       heard = complaint;
@@ -57,7 +57,7 @@ export function createComplaint(files: OperatorFiles): Complaint {
       for (const warning of warnings) log.trace("config_warning", { warning: printProblem(warning) });
       news = [{ kind: "files_kept", files, why: briefly(files, problems, effects) ?? listed(warnings) }];
     },
-    takeNews() {
+    takeEvents() {
       const taken = news;
       news = [];
       return taken;
@@ -67,8 +67,8 @@ export function createComplaint(files: OperatorFiles): Complaint {
 
 export type LastGood<T> = {
   /** Submits a freshly read value. Returns the value to use from now on, or null if it has not changed. */
-  take(value: T, problems: readonly Problem[], log: Log, warnings?: readonly Problem[]): T | null;
-  readonly complaint: Complaint;
+  update(value: T, problems: readonly Problem[], log: Log, warnings?: readonly Problem[]): T | null;
+  readonly errors: Complaint;
 };
 
 /**
@@ -79,9 +79,9 @@ export function createLastGood<T>(files: OperatorFiles, first: T, textOf: (value
   const complaint = createComplaint(files);
   let told: string | null = null;
   return {
-    complaint,
-    take(value, problems, log, warnings) {
-      complaint.hear(problems, log, warnings);
+    errors: complaint,
+    update(value, problems, log, warnings) {
+      complaint.update(problems, log, warnings);
       const taken = problems.length > 0 ? (told === null ? first : null) : value;
       if (taken === null) return null;
       const text = textOf(taken);

@@ -34,19 +34,19 @@ import type { LiveSecurity } from "./live-security.ts";
 
 export type LiveFolder = {
   /** Returns the changes since the last poll as kernel events. The first poll returns everything. */
-  readonly look: (log: Log) => Look;
+  readonly poll: (log: Log) => Look;
   /**
-   * Like `look`, but also reloads `configs/` and `server.yaml`, changed or not. If any file is invalid, nothing is
+   * Like `poll`, but also reloads `configs/` and `server.yaml`, changed or not. If any file is invalid, nothing is
    * reloaded.
    */
   readonly reload: (log: Log) => Look;
   /** Returns the directories to watch for changes. The list may change after `reload`. */
-  readonly watched: () => readonly string[];
+  readonly watchedDirectories: () => readonly string[];
   /** Returns the disk paths of the base directories. */
   readonly roots: () => readonly RootName[];
-  readonly settle: LiveSecurity["settle"];
+  readonly adoptMode: LiveSecurity["adoptMode"];
   /** Called once this server holds the database lock. */
-  readonly claimed: () => void;
+  readonly onDatabaseLocked: () => void;
 };
 
 export type Look = {
@@ -79,8 +79,8 @@ export function createLiveFolder({ path, db, start, host, security }: LiveFolder
   /** Returns warnings about ignored files and suspicious options. */
   const doubts = (): readonly Problem[] => [
     ...unreadFiles(path, active.directories),
-    ...keyDoubts(String(keys.edition()), () => unreadKeys(path, active.directories)),
-    ...active.odd,
+    ...keyDoubts(String(keys.generation()), () => unreadKeys(path, active.directories)),
+    ...active.optionWarnings,
   ];
 
   /** Call this after reading the files, so that it catches a directory that disappeared during the read. */
@@ -116,53 +116,53 @@ export function createLiveFolder({ path, db, start, host, security }: LiveFolder
   /** Checks whether the configuration has become valid since the last reload failed, and reports the result. */
   function isSound(log: Log): boolean {
     const read = readAgain();
-    isAwaited = !read.ok || loadedTextOf(read.folder, read.security) !== served;
+    isAwaited = !read.ok || loadedTextOf(read.config, read.security) !== served;
     const fixed = wholeFile(join(path, "configs"), "fixed, but not reloaded yet", "send SIGHUP");
-    if (read.ok) configuration.hear([], log, [...(isAwaited ? [fixed] : []), ...doubts()]);
-    else configuration.hear(read.problems, log);
+    if (read.ok) configuration.update([], log, [...(isAwaited ? [fixed] : []), ...doubts()]);
+    else configuration.update(read.problems, log);
     return read.ok;
   }
 
   function look(log: Log): Look {
-    const listEvents = [...security.look(log), ...lists.flatMap((each) => lookAtList(each, log))];
+    const listEvents = [...security.poll(log), ...lists.flatMap((each) => lookAtList(each, log))];
     const isHeldBack = isAwaited && !isSound(log);
-    const { ring, problems, warnings, outlasting } = keys.look(!isHeldBack);
+    const { ring, problems, warnings, lingering: outlasting } = keys.poll(!isHeldBack);
     const keyEvents = ring === null ? [] : [{ kind: "keys_changed", keys: ring } as const];
     // A failed reload has already reported these errors. Repeat them only if they keep a revoked key active.
     const isTold = isHeldBack && outlasting.size === 0;
-    wrongKeys.hear(isTold ? [] : problems, log, warnings, outlasting);
+    wrongKeys.update(isTold ? [] : problems, log, warnings, outlasting);
     if (isHeldBack) {
-      const news = [configuration, wrongKeys].flatMap((each) => each.takeNews());
+      const news = [configuration, wrongKeys].flatMap((each) => each.takeEvents());
       return { events: [...keyEvents, ...listEvents, ...news], peers: null };
     }
-    if (!isAwaited) configuration.hear([], log, doubts());
+    if (!isAwaited) configuration.update([], log, doubts());
     const found = readPeers(path);
     const lost = lostFolder();
     const unreached = host === null ? [] : unreachedPeers(join(path, "peers.txt"), found.peers, host);
     const { wanted, skipped } = withThoseBefore(found);
-    const entries = peers.take(wanted, [...found.problems, ...lost], log, [...skipped, ...unreached]);
+    const entries = peers.update(wanted, [...found.problems, ...lost], log, [...skipped, ...unreached]);
     if (entries !== null) listed = entries;
     const events: Event[] = [
       ...keyEvents,
       ...listEvents,
-      ...[configuration, wrongKeys, peers.complaint].flatMap((each) => each.takeNews()),
+      ...[configuration, wrongKeys, peers.errors].flatMap((each) => each.takeEvents()),
     ];
     return { events, peers: entries };
   }
 
   return {
-    look,
+    poll: look,
     reload(log) {
       const read = readAgain();
-      if (read.ok) active = read.folder;
+      if (read.ok) active = read.config;
       keyDoubts = rememberLast();
-      configuration.hear(read.ok ? [] : read.problems, log, read.ok ? doubts() : []);
+      configuration.update(read.ok ? [] : read.problems, log, read.ok ? doubts() : []);
       isAwaited = !read.ok;
       if (!read.ok) return look(log);
-      const { directories, settings } = read.folder;
+      const { directories, settings } = read.config;
       security.replace(read.security);
-      served = loadedTextOf(read.folder, read.security);
-      const { warnings, folder } = read;
+      served = loadedTextOf(read.config, read.security);
+      const { warnings, config: folder } = read;
       for (const warning of [...warnings, ...rootWarnings(path, folder), ...hookWarnings(path, folder)])
         log.trace("config_warning", { warning: printProblem(warning) });
       lists = keepListsOf(directories, lists);
@@ -171,15 +171,15 @@ export function createLiveFolder({ path, db, start, host, security }: LiveFolder
       return { events: [{ kind: "config_changed", directories, settings }, ...events], peers: entries };
     },
     roots: () => roots,
-    settle: (mode, log) => security.settle(mode, log),
-    claimed: () => security.claimed(),
-    watched: () => [
+    adoptMode: (mode, log) => security.adoptMode(mode, log),
+    onDatabaseLocked: () => security.onDatabaseLocked(),
+    watchedDirectories: () => [
       ...new Set([
         path,
         join(path, "keys"),
         join(path, "retired-keys"),
         ...lists.map(({ file }) => dirname(file)),
-        ...security.watched(),
+        ...security.watchedDirectories(),
       ]),
     ],
   };
@@ -209,7 +209,7 @@ type WatchedList = {
   readonly root: RootName;
   readonly numLevels: number;
   readonly file: string;
-  told: string;
+  lastReported: string;
 };
 const UNREAD = "nothing is removed until you fix this";
 
@@ -226,15 +226,15 @@ function keepListsOf(
     const known = before.find(
       (each) => each.key === key && each.root === root && each.numLevels === numLevels && each.file === file,
     );
-    return [known ?? { key, root, numLevels, file, told: "" }];
+    return [known ?? { key, root, numLevels, file, lastReported: "" }];
   });
 }
 
 function lookAtList(list: WatchedList, log: Log): readonly Event[] {
   const event = { kind: "keep_list", place: listPlace(list), file: readKeepList(list.file) } as const;
   const text = JSON.stringify(event);
-  if (text === list.told) return [];
-  list.told = text;
+  if (text === list.lastReported) return [];
+  list.lastReported = text;
   if (event.file.kind === "unread")
     log.trace("keep_list_problem", { problem: printProblem(wholeFile(list.file, event.file.why, UNREAD)) });
   return [event];

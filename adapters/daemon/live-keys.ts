@@ -20,9 +20,9 @@ export type LiveKeys = {
   /** Returns the errors that have appeared since start-up. */
   problems(): readonly Problem[];
   /** Re-reads the key files. If `mayAdd` is false, revocations take effect but new keys are held back. */
-  look(mayAdd: boolean): KeysLook;
+  poll(mayAdd: boolean): KeysLook;
   /** Returns a counter that increases whenever a poll may have found changed files. */
-  edition(): number;
+  generation(): number;
 };
 
 export type KeysLook = {
@@ -34,7 +34,7 @@ export type KeysLook = {
    */
   readonly warnings: readonly Problem[];
   /** For each invalid file or directory, a message naming the keys that stay active only because of the error. */
-  readonly outlasting: ReadonlyMap<string, string>;
+  readonly lingering: ReadonlyMap<string, string>;
 };
 
 /** Creates the reloader. `lostFolder` returns a problem if the configuration directory or its `configs/` is missing. */
@@ -54,8 +54,8 @@ export function createLiveKeys(path: string, lostFolder: () => readonly Problem[
 
   return {
     problems: () => read().problems.filter(isNew),
-    edition: () => edition,
-    look(mayAdd) {
+    generation: () => edition,
+    poll(mayAdd) {
       const found = read();
       const lost = lostFolder();
       const isWhole = mayAdd && lost.length === 0;
@@ -87,7 +87,7 @@ export function createLiveKeys(path: string, lostFolder: () => readonly Problem[
         ring: text === before ? null : ring,
         problems: [...problems, ...lost],
         warnings,
-        outlasting,
+        lingering: outlasting,
       };
       last = isWhole ? { found, look } : null;
       return look;
@@ -102,7 +102,7 @@ function outlastingIn(
   active: KeyFiles,
   written: KeyFiles,
   wrong: ReadonlySet<string>,
-): KeysLook["outlasting"] {
+): KeysLook["lingering"] {
   const names = new Map<string, readonly string[]>();
   for (const [path, file] of active) {
     const cause = [path, dirname(path)].find((each) => wrong.has(each));

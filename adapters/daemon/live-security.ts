@@ -16,19 +16,19 @@ import { hasNoImages, readMode, writeMode } from "./mode-file.ts";
 import { problemsOf, readSecurity, type SavedMode, type SecuritySources, securityOf } from "./security.ts";
 
 export type LiveSecurity = {
-  look(log: Log): readonly Event[];
+  poll(log: Log): readonly Event[];
   /** Returns the active security options. */
   options(): SecurityOptions;
   /** Returns the problems that would prevent start-up with these options. */
   problemsOf(options: SecurityOptions): readonly Problem[];
-  /** Sets new options, which take effect at the next `look`. */
+  /** Sets new options, which take effect at the next `poll`. */
   replace(options: SecurityOptions): void;
   /** Adopts the security mode that a new server has learnt from its peers. */
-  settle(mode: KeyedMode, log: Log): readonly Event[];
+  adoptMode(mode: KeyedMode, log: Log): readonly Event[];
   /** Called once this server holds the database lock and may write to the database. */
-  claimed(): void;
+  onDatabaseLocked(): void;
   /** Returns the directories that hold the certificate files. */
-  watched(): readonly string[];
+  watchedDirectories(): readonly string[];
 };
 
 export type LiveSecurityOptions = Omit<SecuritySources, "wall"> & {
@@ -38,7 +38,7 @@ export type LiveSecurityOptions = Omit<SecuritySources, "wall"> & {
 };
 
 export function createLiveSecurity(settings: LiveSecurityOptions): LiveSecurity {
-  const { path, db, keyring, isOpened, wall } = settings;
+  const { path, db, keyring, isForcedOpen: isOpened, wall } = settings;
   const start = keyring.now();
   const keys = createLastGood("cluster key", start.keys, (value) => value.map(({ id }) => id).join(" "));
   const certificates = createLastGood("certificate", [start.certificate], JSON.stringify);
@@ -50,7 +50,7 @@ export function createLiveSecurity(settings: LiveSecurityOptions): LiveSecurity 
   function read(wanted: SecurityOptions) {
     const now = savedOf(keyring.now());
     const before = now === "open" && hasNoImages(db) ? "new" : now;
-    return readSecurity({ path, options: wanted, isOpened, wall: wall() }, before);
+    return readSecurity({ path, options: wanted, isForcedOpen: isOpened, wall: wall() }, before);
   }
 
   /** Persists the mode if it has changed. After a failure, the next poll tries again and reports the error. */
@@ -77,16 +77,16 @@ export function createLiveSecurity(settings: LiveSecurityOptions): LiveSecurity 
   }
 
   return {
-    look(log) {
+    poll(log) {
       const before = keyring.now();
       const found = read(options);
       const warnings = [...found.keys.warnings, ...save()];
-      const newKeys = keys.take(found.keys.value, found.keys.problems, log, warnings);
+      const newKeys = keys.update(found.keys.value, found.keys.problems, log, warnings);
       const { value, problems, warnings: doubts } = found.certificate;
-      const [certificate = before.certificate] = certificates.take([value], problems, log, doubts) ?? [];
+      const [certificate = before.certificate] = certificates.update([value], problems, log, doubts) ?? [];
       const { mode, follows } = found.keys.problems.length > 0 ? before : found;
       const { tokens, problems: wrongTokens } = readTokens(path);
-      ofTokens.hear(wrongTokens, log);
+      ofTokens.update(wrongTokens, log);
       return [
         ...change(
           {
@@ -98,8 +98,8 @@ export function createLiveSecurity(settings: LiveSecurityOptions): LiveSecurity 
           },
           log,
         ),
-        ...[keys, certificates].flatMap(({ complaint }) => complaint.takeNews()),
-        ...ofTokens.takeNews(),
+        ...[keys, certificates].flatMap(({ errors: complaint }) => complaint.takeEvents()),
+        ...ofTokens.takeEvents(),
       ];
     },
     options: () => options,
@@ -107,15 +107,15 @@ export function createLiveSecurity(settings: LiveSecurityOptions): LiveSecurity 
     replace(wanted) {
       options = wanted;
     },
-    settle(mode, log) {
+    adoptMode(mode, log) {
       const { follows, ...trusted } = keyring.now();
       return follows === true ? change({ ...trusted, mode }, log) : [];
     },
-    claimed() {
+    onDatabaseLocked() {
       isClaimed = true;
       save();
     },
-    watched() {
+    watchedDirectories() {
       if (options.certificate === null || isOpened) return [];
       const { certificate, key, authority } = options.certificate;
       return [certificate, key, authority ?? key].map((each) => dirname(resolve(path, each)));

@@ -74,18 +74,18 @@ async function start(options: ServerOptions, version: string, hasVerdict = true)
   const { problemsOf, readSecurity, securityOf, trustedOf } = await import("./security.ts");
   const read = readFolder(path, options.dbDir);
   const wall = clockFile === null ? Date.now : clockOf(clockFile);
-  const sources = { path, options: read.security, isOpened: options.mode === "open" };
+  const sources = { path, options: read.security, isForcedOpen: options.mode === "open" };
   const security = readSecurity({ ...sources, wall: wall() }, readMode(options.dbDir));
   const wrong = [...(read.ok ? [] : read.problems), ...problemsOf(security)];
   if (!read.ok || wrong.length > 0)
-    return refuse([...read.warnings, ...(read.ok ? read.doubts : []), ...wrong]);
-  const { folder } = read;
+    return refuse([...read.warnings, ...(read.ok ? read.toleratedProblems : []), ...wrong]);
+  const { config: folder } = read;
   const warnings = [...read.warnings, ...rootWarnings(path, folder), ...hookWarnings(path, folder)];
   if (options.checkConfig) {
     const { checkConfig } = await import("./check-config.ts");
     const { keys, certificate } = security;
     const ofTrust = [...keys.warnings, ...certificate.problems, ...certificate.warnings];
-    const doubts = [...warnings, ...read.doubts, ...ofTrust];
+    const doubts = [...warnings, ...read.toleratedProblems, ...ofTrust];
     const checked = { ...options, trusted: trustedOf(security) };
     const { lines, problems } = checkConfig(path, folder, checked, doubts, Date.now());
     for (const problem of problems) print(STDERR, `${printProblem(problem)}\n`);

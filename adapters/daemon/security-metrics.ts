@@ -32,5 +32,5 @@ function endOf(chain: string): number | null {
   const blocks = chain.split(/(?=-----BEGIN )/);
   const [own, ...issuers] = blocks.map((block) => new X509Certificate(block));
   if (own === undefined) return null;
-  return Math.min(...chainOf(own, issuers).way.map(({ validTo }) => Date.parse(validTo)));
+  return Math.min(...chainOf(own, issuers).validationPath.map(({ validTo }) => Date.parse(validTo)));
 }

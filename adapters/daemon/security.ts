@@ -23,7 +23,7 @@ export type SecuritySources = {
   readonly path: string;
   readonly options: SecurityOptions;
   /** True with `--mode open`, in which case the key and certificate files are not read. */
-  readonly isOpened: boolean;
+  readonly isForcedOpen: boolean;
   /** Wall-clock time in milliseconds since the Unix epoch. */
   readonly wall: number;
 };
@@ -44,7 +44,7 @@ export type SavedMode = SecurityMode | "following";
 export type ModeBefore = SavedMode | "new" | "unreadable";
 
 export function readSecurity(
-  { path, options, isOpened, wall }: SecuritySources,
+  { path, options, isForcedOpen: isOpened, wall }: SecuritySources,
   before: ModeBefore,
 ): FoundSecurity {
   const nothing = { problems: [], warnings: [] };

@@ -80,10 +80,10 @@ export type ServeOptions = {
   /** Returns the response of the health check endpoint at a path, or null if there is none. */
   readonly health: (path: string) => Health | null;
   /** Data sources for the dashboard. */
-  readonly people: Pick<PeoplePagesOptions, "overview" | "paths"> & Pick<RelayOptions, "run" | "lastHeard">;
+  readonly dashboard: Pick<PeoplePagesOptions, "overview" | "paths"> & Pick<RelayOptions, "run" | "lastHeard">;
   readonly changeLog: SavedChangeLog;
   /** Reports state changes to systemd. */
-  readonly tell: TellManager;
+  readonly notifyServiceManager: TellManager;
   readonly db: RootName;
   readonly files: LiveFolder;
   /** If absent, the server runs in open mode, without TLS. */
@@ -93,14 +93,14 @@ export type ServeOptions = {
    */
   readonly access?: Pick<AccessOptions, "mayOpen" | "pageFor">;
   /** Returns the query that peers must answer before a user may see a status page, or null if none is needed. */
-  readonly questionFor?: (proof: Proof, target: string) => Parameters<ReadElsewhere>[0] | null;
+  readonly remoteQueryFor?: (proof: Proof, target: string) => Parameters<ReadElsewhere>[0] | null;
   /** If absent, the server does not relay status pages for clients. */
   readonly statusRelay?: Pick<StatusRelayOptions, "plan"> & { readonly machine: MachineId };
   /** Returns true if the server at an address is known to support TLS. */
   readonly speaksTls?: (address: Address) => boolean;
   readonly log: Log;
   /** Fields for the `listening` log event. */
-  readonly about: Omit<FieldsOf<"listening">, "address">;
+  readonly logFields: Omit<FieldsOf<"listening">, "address">;
 };
 
 export type Server = {
@@ -134,7 +134,7 @@ export async function serve(options: ServeOptions): Promise<Server> {
     port: options.port,
     peers: options.acceptUnlisted ? undefined : () => peerAddresses,
     receive(from, bytes) {
-      const event = state === "running" ? datagrams.heard(from, bytes) : null;
+      const event = state === "running" ? datagrams.receive(from, bytes) : null;
       if (event !== null) feed(event);
     },
   });
@@ -182,7 +182,7 @@ export async function serve(options: ServeOptions): Promise<Server> {
     pages: createPages({ localHost: host, dialler }),
     tracer: traceTo([options.changeLog, log]),
     ready: () => void listen(),
-    settleMode: (mode) => tell({ events: options.files.settle(mode, log), peers: null }),
+    settleMode: (mode) => tell({ events: options.files.adoptMode(mode, log), peers: null }),
     measureSpace: () => space.measure(),
     failed: (code, detail) => void close({ kind: "failed", code, detail }),
     stopped: () => void close({ kind: "stopped" }),
@@ -198,8 +198,8 @@ export async function serve(options: ServeOptions): Promise<Server> {
     pages: securely(createPages({ localHost: host, bytesMax: PAGE_BYTES_MAX, keepAlive: true, dialler })),
     wall: options.wall,
     mono: () => performance.now(),
-    run: options.people.run,
-    lastHeard: options.people.lastHeard,
+    run: options.dashboard.run,
+    lastHeard: options.dashboard.lastHeard,
   });
   const longPages = createLongPages({
     pages: securely(createPages({ localHost: host, bytesMax: LONG_PAGE_BYTES_MAX, dialler })),
@@ -211,12 +211,12 @@ export async function serve(options: ServeOptions): Promise<Server> {
     () => performance.now(),
   );
   const readElsewhere: NonNullable<AccessOptions["readElsewhere"]> = (proof, target, done) => {
-    const question = options.questionFor?.(proof, target) ?? null;
+    const question = options.remoteQueryFor?.(proof, target) ?? null;
     if (question === null) done([]);
     else askOthers(question, done);
   };
   const people = createPeoplePages({
-    ...options.people,
+    ...options.dashboard,
     changeLog: options.changeLog,
     relay,
     longPages,
@@ -241,9 +241,9 @@ export async function serve(options: ServeOptions): Promise<Server> {
   const space = createSpaceWatch({
     db: options.db,
     roots: options.files.roots,
-    found: (places) => feed({ kind: "space", places }),
+    onMeasured: (places) => feed({ kind: "space", places }),
   });
-  let files = createFileWatch(options.files.watched(), look);
+  let files = createFileWatch(options.files.watchedDirectories(), look);
   let reloadAsked = false;
   let listedNames: readonly string[] = [];
   let ownNames: ReadonlySet<string> = new Set();
@@ -254,7 +254,7 @@ export async function serve(options: ServeOptions): Promise<Server> {
   }
 
   function look(): void {
-    if (state !== "ending") tell(options.files.look(log));
+    if (state !== "ending") tell(options.files.poll(log));
   }
 
   function tell({ events, peers: entries }: Look): void {
@@ -281,15 +281,15 @@ export async function serve(options: ServeOptions): Promise<Server> {
   function reload(): void {
     reloadAsked = state === "starting";
     if (state !== "running") return;
-    options.tell("reloading");
+    options.notifyServiceManager("reloading");
     tell(options.files.reload(log));
     files.close();
-    files = createFileWatch(options.files.watched(), look);
-    options.tell("ready");
+    files = createFileWatch(options.files.watchedDirectories(), look);
+    options.notifyServiceManager("ready");
   }
 
   async function listen(): Promise<void> {
-    options.files.claimed();
+    options.files.onDatabaseLocked();
     try {
       const opened = await openHttpServer({
         host,
@@ -313,8 +313,8 @@ export async function serve(options: ServeOptions): Promise<Server> {
       }
       http = opened;
       state = "running";
-      log.trace("listening", { address: opened.address, ...options.about });
-      options.tell("ready");
+      log.trace("listening", { address: opened.address, ...options.logFields });
+      options.notifyServiceManager("ready");
       if (reloadAsked) reload();
     } catch (error) {
       const detail = error instanceof Error ? error.message : String(error);
@@ -337,7 +337,7 @@ export async function serve(options: ServeOptions): Promise<Server> {
 
   function pageWithStats(path: string): unknown {
     if (path === "/metrics") {
-      const ofTls = securityMetrics(keyring.now(), certificate.shown());
+      const ofTls = securityMetrics(keyring.now(), certificate.currentPem());
       return metricsPage([...options.metrics(), ...ofTls, ...processMetrics(options.version)]);
     }
     const page = options.page(path);
@@ -373,16 +373,16 @@ export async function serve(options: ServeOptions): Promise<Server> {
       if (state === "ending" || isStopping) return;
       isStopping = true;
       log.trace("stopping", {});
-      options.tell("stopping");
+      options.notifyServiceManager("stopping");
       http?.stopListening();
-      const youngMs = links.youngMs();
+      const youngMs = links.closeGraceMs();
       if (youngMs === 0) stopMachine();
       else setTimeout(stopMachine, youngMs);
     },
   };
 
   /**
-   * Stops the kernel, closing all connections. The caller first waits out `youngMs`, because a 0.6.12 client crashes on
+   * Stops the kernel, closing all connections. The caller first waits out `closeGraceMs`, because a 0.6.12 client crashes on
    * an early close.
    */
   function stopMachine(): void {

@@ -27,10 +27,10 @@ const UNTOLD_MAX = 8;
 export type ServiceOptions = {
   readonly environment: Readonly<Record<string, string | undefined>>;
   /** Returns a one-line summary of the server's activity for `systemctl status`. */
-  readonly words: () => string;
+  readonly statusText: () => string;
 };
 
-export function createServiceManager({ environment, words }: ServiceOptions): TellManager {
+export function createServiceManager({ environment, statusText: words }: ServiceOptions): TellManager {
   const socket = environment["NOTIFY_SOCKET"] ?? "";
   if (socket === "") return () => {};
   let isStarting = true;

@@ -15,14 +15,14 @@ const AGAIN_MS = 5_000; // At 100 MB/s, twice the disk reserve is written betwee
 export type SpaceWatchOptions = {
   readonly db: RootName;
   readonly roots: () => readonly RootName[];
-  readonly found: (places: readonly Space[]) => void;
+  readonly onMeasured: (places: readonly Space[]) => void;
   readonly freeze?: FreezeWatch;
 };
 
 export function createSpaceWatch({
   db,
   roots,
-  found,
+  onMeasured: found,
   freeze = createFreezeWatch(() => performance.now()),
 }: SpaceWatchOptions): { measure(): void; close(): void } {
   let looking = false;

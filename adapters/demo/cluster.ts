@@ -17,7 +17,7 @@ const START_MS_MAX = 60_000;
 const STOP_MS_MAX = 6_000;
 
 export type Cluster = {
-  readonly folder: string;
+  readonly directory: string;
   readonly port: number;
   readonly keyFile: string;
   start(number: number): Promise<void>;
@@ -82,7 +82,7 @@ export async function createCluster(servers: number): Promise<Cluster> {
   }
 
   return {
-    folder,
+    directory: folder,
     port,
     keyFile,
     start,

@@ -79,7 +79,7 @@ async function show(cluster: Cluster, original: string, once: boolean): Promise<
     rows.push({ what, ms: performance.now() - start, note });
     return value;
   };
-  const source = join(cluster.folder, "source");
+  const source = join(cluster.directory, "source");
   cpSync(original, source, { recursive: true, verbatimSymlinks: true });
   const tree = readTree(source);
   const upload = [

@@ -45,7 +45,7 @@ export type RealFileSystem = FileSystem & {
    * Call when no storage routine is running. Closes the handles of replaced root directories, so that their file
    * systems can be unmounted.
    */
-  atRest(): void;
+  onIdle(): void;
 };
 
 type Named = { readonly handle: Handle; readonly dev: bigint; readonly ino: bigint };
@@ -145,7 +145,7 @@ export async function createFileSystem(
     const opened = openNamed(name);
     if (before !== undefined) {
       unnamed.push(before.handle); // Routines that started in the old directory also finish in it.
-      watches.end();
+      watches.closeAll();
     }
     named.set(name, opened);
     files.addRoot(opened.handle, name, true);
@@ -252,7 +252,7 @@ export async function createFileSystem(
         throw new FsFailure(codeOfErrno(errno), call.call, errno, files.locationOf(call));
       }
     },
-    atRest() {
+    onIdle() {
       for (const handle of unnamed.splice(0)) {
         files.forget(handle);
         closeQuietly(handle);

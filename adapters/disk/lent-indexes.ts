@@ -20,7 +20,7 @@ const RECENT_INDEX_BYTES_MAX = 32 * 1024 * 1024;
 
 export type LentIndexes = {
   /** Adds an index that a storage thread has parsed. */
-  keep(from: Parsed): void;
+  add(from: Parsed): void;
   /** Returns the cached indexes that a request may read. */
   forRequest(request: DiskRequest): readonly Parsed[];
 };
@@ -46,7 +46,7 @@ export function createLentIndexes(recentBytesMax = RECENT_INDEX_BYTES_MAX): Lent
   }
 
   return {
-    keep(from) {
+    add(from) {
       for (const [image, each] of kept) if (each.index.deref() === undefined) kept.delete(image);
       kept.set(from.index.image, { ...from, index: new WeakRef(from.index) });
       // The previous version's index is needed until this version is committed, but the index before that can be

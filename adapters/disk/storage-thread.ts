@@ -42,20 +42,20 @@ const kernelProgram: ProgramModule = {
 
 type Running = {
   readonly op: OpId;
-  readonly program: DrivenProgram<DiskResult>;
+  readonly routine: DrivenProgram<DiskResult>;
   /** The request's own buffer, which is freed when the request completes. */
-  readonly own: ArrayBuffer | null;
-  readonly lent: readonly Parsed[];
+  readonly exclusiveBuffer: ArrayBuffer | null;
+  readonly sharedIndexes: readonly Parsed[];
   /** Large indexes that this routine has parsed. */
   readonly parsed: Parsed[];
   /** Large buffers that this routine has allocated for reads. */
-  readonly read: Tracked[];
+  readonly readBuffers: Tracked[];
 };
 
 async function main(port: MessagePort, start: ThreadData): Promise<void> {
   const module = start.program === undefined ? kernelProgram : moduleAt(start.program);
   const garbage = createGarbage();
-  const fs = await createFileSystem(start.watched, (buffer) => current?.read.push(...garbage.track(buffer)));
+  const fs = await createFileSystem(start.watched, (buffer) => current?.readBuffers.push(...garbage.track(buffer)));
   let running: readonly Running[] = [];
   let toldAt = 0;
   /** The request whose routine is currently executing. */
@@ -68,13 +68,13 @@ async function main(port: MessagePort, start: ThreadData): Promise<void> {
     let sentAt = performance.now();
     for (const each of running) {
       current = each;
-      const result = advance(fs, each.program);
+      const result = advance(fs, each.routine);
       if (result === null) left.push(each);
       else {
         ended.push({ op: each.op, result, parsed: each.parsed });
-        for (const buffer of each.read) spent.push(buffer);
-        if (each.own !== null) free(each.own);
-        for (const index of [...each.lent, ...each.parsed]) giveBack(index);
+        for (const buffer of each.readBuffers) spent.push(buffer);
+        if (each.exclusiveBuffer !== null) free(each.exclusiveBuffer);
+        for (const index of [...each.sharedIndexes, ...each.parsed]) giveBack(index);
       }
       if (ended.length > 0 && performance.now() - sentAt > BATCH_MS) {
         send(port, ended);
@@ -91,17 +91,17 @@ async function main(port: MessagePort, start: ThreadData): Promise<void> {
     current = null;
     garbage.free(spent); // Free the buffers only after sending, because results may point into them.
     if (left.length > 0) {
-      garbage.paused();
+      garbage.onYield();
       setImmediate(turn); // Yield so that new messages can arrive.
     } else {
-      fs.atRest();
-      garbage.atRest();
+      fs.onIdle();
+      garbage.onIdle();
     }
   }
 
   /** Move each large, newly parsed index into shared memory, and let the routine continue with the shared copy. */
   shareBy((made) => {
-    garbage.shared(made.index.image, bytesOf(made.index));
+    garbage.trackShared(made.index.image, bytesOf(made.index));
     const shared = { ...made, index: shareIndex(made.index) };
     borrow(shared);
     current?.parsed.push(shared);
@@ -112,16 +112,16 @@ async function main(port: MessagePort, start: ThreadData): Promise<void> {
     const idle = running.length === 0;
     for (const lent of requests.flatMap((each) => each.lent)) {
       borrow(lent);
-      garbage.shared(lent.index.image, bytesOf(lent.index));
+      garbage.trackShared(lent.index.image, bytesOf(lent.index));
     }
     running = [
       ...requests.map((each) => ({
         op: each.op,
-        own: ownOf(each.request),
-        lent: each.lent,
+        exclusiveBuffer: ownOf(each.request),
+        sharedIndexes: each.lent,
         parsed: [],
-        read: [],
-        program: driven(module.programOf(requestOf(each, start.slots), start.context)),
+        readBuffers: [],
+        routine: driven(module.programOf(requestOf(each, start.slots), start.context)),
       })),
       ...running,
     ];

@@ -126,10 +126,10 @@ export async function openStorageThreads(options: StorageThreadsOptions): Promis
             continue;
           }
           for (const each of parsed) {
-            indexes.keep(each);
+            indexes.add(each);
             // Count the index towards the next garbage collection: its text was as large, and an older index may now be
             // unreachable.
-            garbage.shared(each.index.image, bytesOf(each.index));
+            garbage.trackShared(each.index.image, bytesOf(each.index));
           }
           answer(op, result);
         }
@@ -166,8 +166,8 @@ export async function openStorageThreads(options: StorageThreadsOptions): Promis
       ticking = false;
       startWhatMay();
       for (const thread of threads) flush(thread);
-      if (placed.size === 0) garbage.atRest();
-      else garbage.paused();
+      if (placed.size === 0) garbage.onIdle();
+      else garbage.onYield();
     });
   }
 

@@ -24,7 +24,7 @@ export type Watches = {
    */
   take(dir: number): Handle | undefined;
   /** Closes all stored descriptors. */
-  end(): void;
+  closeAll(): void;
 };
 
 /** @param list  `WATCHES_BYTES` of zeroed memory */
@@ -68,7 +68,7 @@ export function createWatches(list: ArrayBuffer | SharedArrayBuffer): Watches {
       }
       return undefined;
     },
-    end: () => drop(() => true),
+    closeAll: () => drop(() => true),
   };
 }
 

@@ -13,10 +13,10 @@ const FILTER_BITS = 19; // The bitmap is 64 KiB, so it stays in the CPU cache.
 const NONE = 0;
 
 type Table = {
-  readonly of: Uint8Array;
+  readonly source: Uint8Array;
   readonly filter: Int32Array;
   /** Hash table with linear probing that maps a checksum to its 1-based block number. */
-  readonly places: Uint32Array;
+  readonly buckets: Uint32Array;
   readonly words: Int32Array;
 };
 
@@ -82,7 +82,7 @@ export type Finder = (
 export function createFinder(): Finder {
   let table: Table | null = null;
   return (bytes, blockBytes, sums, wanted) => {
-    if (table?.of !== sums) table = tableOf(sums);
+    if (table?.source !== sums) table = tableOf(sums);
     return find(bytes, blockBytes, table, wanted);
   };
 }
@@ -101,7 +101,7 @@ function tableOf(sums: Uint8Array): Table {
       place = (place + 1) & (places.length - 1);
     if (places[place] === NONE) places[place] = block + 1;
   }
-  return { of: sums, filter, places, words };
+  return { source: sums, filter, buckets: places, words };
 }
 
 function isSame(words: Int32Array, a: number, b: number): boolean {
@@ -149,7 +149,7 @@ function rollOn(bytes: Uint8Array, size: number, filter: Int32Array, from: numbe
 }
 
 /** Returns the 1-based number of the first block with this checksum, or `NONE`. */
-function lookUp({ places, words }: Table, plain: number, weighted: number): number {
+function lookUp({ buckets: places, words }: Table, plain: number, weighted: number): number {
   let place = hashOf(plain, weighted) & (places.length - 1);
   for (;;) {
     const block = places[place] as number;

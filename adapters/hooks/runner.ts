@@ -24,7 +24,7 @@ export type Hooks = HookRunner & {
   close(): void;
 };
 
-/** Creates the runner. `patienceMs` is the grace period between SIGTERM and SIGKILL. */
+/** Creates the runner. `stallTimeoutMs` is the grace period between SIGTERM and SIGKILL. */
 export function createHookRunner(patienceMs = PATIENCE_MS): Hooks {
   const running = new Map<OpId, AbortController>();
   let isClosed = false;

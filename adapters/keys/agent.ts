@@ -33,7 +33,7 @@ export async function agentKeys(socket: string, isOptional = false): Promise<rea
   }
   const fields = fieldsOf(listed);
   const keys: SigningKey[] = [];
-  for (let left = fields.uint32(); left > 0 && !fields.isCut(); left--) {
+  for (let left = fields.uint32(); left > 0 && !fields.isTruncated(); left--) {
     const blob = fields.string();
     const comment = fields.string().toString();
     const parsed = keyOfBlob(blob);

@@ -15,7 +15,7 @@ export type Fields = {
   /**
    * Returns true if a read went past the end of the input. That read and all later ones return an empty buffer or 0.
    */
-  isCut(): boolean;
+  isTruncated(): boolean;
 };
 
 export function fieldsOf(bytes: Buffer): Fields {
@@ -36,7 +36,7 @@ export function fieldsOf(bytes: Buffer): Fields {
     uint32,
     bytes: take,
     rest: () => take(bytes.length - at),
-    isCut: () => cut,
+    isTruncated: () => cut,
   };
 }
 

@@ -15,7 +15,7 @@ type Environment = Readonly<Record<string, string | undefined>>;
 export async function gatherKeys(
   choice: KeyChoice,
   environment: Environment,
-  ask: Means["ask"] = (where, again, rounds) => askPassphrase(where, again, rounds, environment),
+  ask: Means["promptPassphrase"] = (where, again, rounds) => askPassphrase(where, again, rounds, environment),
 ): Promise<FoundKeys> {
   const plain = findPrivateKeys(choice, environment);
   if (plain.problems.length === 0 && plain.keys.length > 0) return plain;
@@ -23,8 +23,8 @@ export async function gatherKeys(
   const listed = socket === "" ? [] : await agentKeys(socket, !isNamed(choice));
   const own = typeof listed === "string" ? [] : listed;
   const found = findPrivateKeys(choice, environment, {
-    inAgent: (key) => own.find(({ publicKey }) => publicKey === key),
-    ask,
+    findInAgent: (key) => own.find(({ publicKey }) => publicKey === key),
+    promptPassphrase: ask,
   });
   const silent =
     typeof listed === "string"
@@ -59,7 +59,7 @@ export async function usableKeys(
   const socket = environment["SSH_AUTH_SOCK"] ?? "";
   const listed = socket === "" ? [] : await agentKeys(socket, !isNamed(choice));
   const own = typeof listed === "string" ? [] : listed;
-  const means: Means = { inAgent: (key) => own.find(({ publicKey }) => publicKey === key), ask: () => null };
+  const means: Means = { findInAgent: (key) => own.find(({ publicKey }) => publicKey === key), promptPassphrase: () => null };
   const { keys } = findPrivateKeys(choice, environment, means);
   return keys.length > 0 || isNamed(choice) ? keys : own;
 }

@@ -75,10 +75,10 @@ export function parseOpenSsh(block: string): OpenSshKey | null {
   const secret = fields.string();
   const tag = fields.rest();
   // Like OpenSSH, we support only one key per file.
-  if (fields.isCut() || keys !== 1) return null;
+  if (fields.isTruncated() || keys !== 1) return null;
   const type = fieldsOf(publicBlob).string().toString("latin1");
   const [salt, rounds] = kdf === "bcrypt" ? [options.string(), options.uint32()] : [Buffer.alloc(0), 0];
-  if (options.isCut() || type === "") return null;
+  if (options.isTruncated() || type === "") return null;
   return { type, publicBlob, cipher, kdf, salt, rounds, secret, tag };
 }
 
@@ -105,7 +105,7 @@ export function seedOf(
   fields.string(); // Skip the key type.
   fields.string(); // Skip the public key.
   const pair = fields.string();
-  if (fields.isCut() || pair.length !== 2 * ED25519_SEED_BYTES) return "damaged";
+  if (fields.isTruncated() || pair.length !== 2 * ED25519_SEED_BYTES) return "damaged";
   return { seed: pair.subarray(0, ED25519_SEED_BYTES), comment: fields.string().toString() };
 }
 

@@ -44,5 +44,5 @@ async function readPipe(file: string): Promise<ReadFile> {
 }
 
 function wrong(what: string): ReadFile {
-  return { kind: "wrong", what, mend: "check that the program writing to it prints a private key" };
+  return { kind: "wrong", what, remedy: "check that the program writing to it prints a private key" };
 }

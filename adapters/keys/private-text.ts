@@ -22,7 +22,7 @@ export type LockedKey = {
   /** Number of key derivation rounds, or 0 if unknown. */
   readonly rounds: number;
   /** Error message if we cannot decrypt this key with any passphrase, otherwise null. */
-  readonly closed: string | null;
+  readonly unsupportedReason: string | null;
   /** Decrypts the key. Returns null for a wrong passphrase, and an error message with a remedy for an unusable key. */
   readonly open: (passphrase: string) => PrivateKey | string | null;
 };
@@ -86,7 +86,7 @@ function parseBlock(block: string, file: string): PrivateKey | LockedKey | strin
       return {
         publicKey: null,
         rounds: 0,
-        closed: null,
+        unsupportedReason: null,
         open: (passphrase) => ofPkcs8(block, file, passphrase),
       };
     case "RSA PRIVATE KEY":
@@ -114,7 +114,7 @@ function ofOpenSsh(key: OpenSshKey | null, file: string): PrivateKey | LockedKey
   };
   if (key.cipher === "none") return open(null) ?? damaged("it is truncated");
   const closed = isReadable(key) ? null : unreadable(key.cipher);
-  return { publicKey: stored.key, rounds: key.rounds, closed, open };
+  return { publicKey: stored.key, rounds: key.rounds, unsupportedReason: closed, open };
 }
 
 /**

@@ -36,12 +36,12 @@ export class KeysWrong extends Error {
 
 /** Ways to use an encrypted private key: through an ssh-agent, or by prompting for its passphrase. */
 export type Means = {
-  readonly inAgent: (key: PublicKey) => SigningKey | undefined;
+  readonly findInAgent: (key: PublicKey) => SigningKey | undefined;
   /**
    * Prompts for a passphrase. Returns null if there is no terminal or askpass program. More `rounds` make each attempt
    * slower.
    */
-  readonly ask: (where: string, again: boolean, rounds: number) => string | null;
+  readonly promptPassphrase: (where: string, again: boolean, rounds: number) => string | null;
 };
 
 export type KeyChoice = {
@@ -62,7 +62,7 @@ export type FoundKeys = {
 const VARIABLE = "CIRUELA_KEY";
 /** Default key files, relative to $HOME, in search order. */
 const FILES = [".ssh/id_ed25519", ".ssh/id_ciruela", ".ciruela/id_ed25519"];
-const NO_MEANS: Means = { inAgent: () => undefined, ask: () => null };
+const NO_MEANS: Means = { findInAgent: () => undefined, promptPassphrase: () => null };
 const TRIES = 3; // The same number as in ssh.
 const OTHERS_MAY_READ = 0o077;
 
@@ -96,7 +96,7 @@ export function findPrivateKeys(
       return;
     }
     if (read.kind === "wrong") {
-      problems.push(`${file}: ${read.what}: ${read.mend}`);
+      problems.push(`${file}: ${read.what}: ${read.remedy}`);
       return;
     }
     if ((read.mode & OTHERS_MAY_READ) !== 0) {
@@ -104,7 +104,7 @@ export function findPrivateKeys(
     }
     const wide = wideEncoding(file, read.bytes);
     if (wide === null) add(file, read.bytes.toString("utf8"), file);
-    else problems.push(`${file}: ${wide.what}: ${wide.mend}`);
+    else problems.push(`${file}: ${wide.what}: ${wide.remedy}`);
   };
   const addVariable = (name: string, given: boolean): void => {
     const text = environment[name];
@@ -138,11 +138,11 @@ function isFileName(text: string): boolean {
 
 /** Unlocks an encrypted key: uses the ssh-agent if it holds the key, and otherwise prompts for the passphrase. */
 function openLocked(key: LockedKey, where: string, means: Means): SigningKey | string | null {
-  const ofAgent = key.publicKey === null ? undefined : means.inAgent(key.publicKey);
+  const ofAgent = key.publicKey === null ? undefined : means.findInAgent(key.publicKey);
   if (ofAgent !== undefined) return ofAgent;
-  if (key.closed !== null) return key.closed;
+  if (key.unsupportedReason !== null) return key.unsupportedReason;
   for (let tries = 0; tries < TRIES; tries++) {
-    const passphrase = means.ask(where, tries > 0, key.rounds);
+    const passphrase = means.promptPassphrase(where, tries > 0, key.rounds);
     if (passphrase === null) return tries === 0 ? null : "no passphrase was given";
     const opened = key.open(passphrase);
     if (opened !== null) return opened;
@@ -151,7 +151,7 @@ function openLocked(key: LockedKey, where: string, means: Means): SigningKey | s
 }
 
 /** Returns the keys in a public key file for which the ssh-agent holds the private key. */
-function agentKeysOf(file: string, { inAgent }: Means): readonly SigningKey[] {
+function agentKeysOf(file: string, { findInAgent: inAgent }: Means): readonly SigningKey[] {
   const read = readKeyFile(file);
   if (read.kind === "missing" || read.kind === "wrong") return [];
   return parsePublicKeys(file, read.bytes).keys.flatMap((key) => inAgent(key) ?? []);

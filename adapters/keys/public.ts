@@ -68,15 +68,15 @@ export function parsePublicKeys(file: string, bytes: Uint8Array): PublicKeys {
       for (const name of found.ignored) {
         const what = `the option ${name}= is ignored, so this key ${IGNORED_RESTRICTIONS.get(name)}`;
         const mend = "remove the option, and restrict access with a firewall and upload-keys";
-        warnings.push({ file, line: index + 1, col: start + 1, what, mend });
+        warnings.push({ file, line: index + 1, col: start + 1, what, remedy: mend });
       }
       if (comment !== "" && !comments.has(key)) comments.set(key, comment);
       if (until === null) keys.add(key);
       else ending.set(key, Math.max(until, ending.get(key) ?? until));
       continue;
     }
-    const { what, mend } = found;
-    const place = { file, line: index + 1, col: start + found.offset + 1, what, mend };
+    const { what, remedy: mend } = found;
+    const place = { file, line: index + 1, col: start + found.offset + 1, what, remedy: mend };
     const blank = strangeBlank(file, index + 1, 0, Buffer.from(whole, "latin1").toString());
     if (found.kind === "never") warnings.push(place);
     else problems.push(fenceProblem(file, index + 1, whole) ?? blank ?? place);
@@ -102,7 +102,7 @@ type Line =
       readonly kind: "wrong" | "never"; // "never" is a well-formed line whose key cannot match any signature.
       readonly offset: number;
       readonly what: string;
-      readonly mend: string;
+      readonly remedy: string;
     };
 
 /**
@@ -123,7 +123,7 @@ export function joinedKeys(file: string, line: number, text: string): readonly P
   const start = Math.max(0, text.search(/[^ \t]/));
   const at = joinedKeyIn(text.slice(start));
   const mend = "put each key on its own line";
-  return at === null ? [] : [{ file, line, col: start + at + 1, what: LINE_END_MISSING, mend }];
+  return at === null ? [] : [{ file, line, col: start + at + 1, what: LINE_END_MISSING, remedy: mend }];
 }
 
 /**
@@ -151,20 +151,20 @@ function parseLine(line: string): Line {
       kind: "wrong",
       offset: 0,
       what: "expected a public key, but found a cluster key",
-      mend: "move it to cluster.key in the configuration directory",
+      remedy: "move it to cluster.key in the configuration directory",
     };
   if (!TYPE.test(type))
     return {
       kind: "wrong",
       offset: 0,
       what: `not a key: ${shown(Buffer.from(line, "latin1").toString())}`,
-      mend: OWN_KEY,
+      remedy: OWN_KEY,
     };
   const blobAt = offset + type.length + (/^[ \t]*/.exec(line.slice(offset + type.length))?.[0].length ?? 0);
   if (type !== ED25519 && type !== RSA) {
-    return { kind: "wrong", offset, what: `unsupported key type ${shown(type)}`, mend: OWN_KEY };
+    return { kind: "wrong", offset, what: `unsupported key type ${shown(type)}`, remedy: OWN_KEY };
   }
-  const wrong = (what: string): Line => ({ kind: "wrong", offset: blobAt, what, mend: OWN_KEY });
+  const wrong = (what: string): Line => ({ kind: "wrong", offset: blobAt, what, remedy: OWN_KEY });
   const blob = decodeBase64(fieldAt(line, blobAt));
   if (blob === null) return wrong("the key is not valid base64");
   const inner = readString(blob, 0);
@@ -173,14 +173,14 @@ function parseLine(line: string): Line {
     return wrong(`a key of type ${shown(inner.toString("latin1"))} on a line of type ${shown(type)}`);
   }
   if (type === RSA) {
-    return { kind: "never", offset, what: "an ssh-rsa key cannot sign uploads", mend: OWN_KEY };
+    return { kind: "never", offset, what: "an ssh-rsa key cannot sign uploads", remedy: OWN_KEY };
   }
   const key = keyOfBlob(blob);
   if (typeof key === "string") return wrong(key);
   const options = line.slice(0, offset);
   if (optionsIn(options).some(({ name }) => name === "cert-authority")) {
     const what = "the option cert-authority is not supported";
-    return { kind: "wrong", offset: 0, what, mend: "list the keys themselves, one per line" };
+    return { kind: "wrong", offset: 0, what, remedy: "list the keys themselves, one per line" };
   }
   const until = expiryIn(options);
   const comment = commentIn(line.slice(blobAt + fieldAt(line, blobAt).length));
@@ -188,7 +188,7 @@ function parseLine(line: string): Line {
   const ignored = [...IGNORED_RESTRICTIONS.keys()].filter((name) => names.includes(name));
   if (until !== "bad_date") return { kind: "key", key: key.key, until, comment, ignored };
   const mend = 'use expiry-time="YYYYMMDDZ" or "YYYYMMDDHHMMSSZ", or omit the Z for local time';
-  return { kind: "wrong", offset: 0, what: "expiry-time is not a valid date", mend };
+  return { kind: "wrong", offset: 0, what: "expiry-time is not a valid date", remedy: mend };
 }
 
 /** Extracts a key's comment. The text is user input and is not sanitised here, but where it is displayed. */

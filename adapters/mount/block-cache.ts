@@ -18,12 +18,12 @@ export type BlockCache = {
    * bytes, or null if they are missing or corrupted.
    * @param at  offset of the block's hash in `hashes`, which the caller must not modify
    */
-  take(hashes: Uint8Array, at: number, given: Given): boolean;
+  read(hashes: Uint8Array, at: number, given: Given): boolean;
   put(hashes: Uint8Array, at: number, bytes: Uint8Array): void;
   /** Resolves once all blocks added so far are on disk, where later reads can find them. */
-  written(): Promise<void>;
+  flush(): Promise<void>;
   /** Scans the cache directory for blocks that other processes have written. */
-  look(): void;
+  rescan(): void;
   /** Closes the cache, and resolves once all pending blocks are written. */
   close(): Promise<void>;
 };
@@ -41,7 +41,7 @@ export async function shareBlockCache(bytesMax: number): Promise<BlockCache | nu
   const isNew = shared === null;
   shared ??= openBlockCache(bytesMax);
   const cache = await shared;
-  if (!isNew) cache?.look();
+  if (!isNew) cache?.rescan();
   let isClosed = false;
   const close = async (): Promise<void> => {
     if (isClosed) return;
@@ -73,17 +73,17 @@ export async function openBlockCache(bytesMax: number, parent = cacheFolder()): 
   const segmentBytes = Math.min(SEGMENT_BYTES, Math.ceil(bytesMax / 8));
   let lookedAt = 0;
   const look = (): void => {
-    segments.look();
+    segments.rescan();
     lookedAt = performance.now();
   };
   look();
   const writer = createCacheWriter({
-    folder,
+    directory: folder,
     segmentBytes,
-    makeRoom: () => segments.makeRoom(segmentBytes, bytesMax),
+    evict: () => segments.evict(segmentBytes, bytesMax),
   });
   return {
-    take(hashes, at, given) {
+    read(hashes, at, given) {
       if (!segments.has(hashes, at)) {
         if (performance.now() - lookedAt < LOOK_MS) return false;
         look();
@@ -95,8 +95,8 @@ export async function openBlockCache(bytesMax: number, parent = cacheFolder()): 
     put(hashes, at, bytes) {
       writer.put(hashes.subarray(at, at + HASH_BYTES), bytes);
     },
-    written: () => writer.written(),
-    look,
+    flush: () => writer.flush(),
+    rescan: look,
     close() {
       segments.close();
       return writer.close();

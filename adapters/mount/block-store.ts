@@ -15,7 +15,7 @@ export type BlockStore = {
   /** Reads a range of blocks, with the same contract as `Version.read`. */
   read(first: number, count: number, end: number): Answer<readonly Uint8Array[]>;
   /** Delivers the result of a request to the servers: the block, or the reason why none could supply it. */
-  take(block: number, given: Result<Uint8Array, BlockCode>): void;
+  deliver(block: number, given: Result<Uint8Array, BlockCode>): void;
   /** Fails all pending and future reads. */
   close(): void;
 };
@@ -29,7 +29,7 @@ export type Ask = (first: number, count: number, isAhead: boolean) => void;
 type Waiter = {
   readonly first: number;
   readonly pieces: Uint8Array[];
-  left: number;
+  remaining: number;
   readonly done: (pieces: readonly Uint8Array[]) => void;
   readonly failed: (error: ErrnoError) => void;
 };
@@ -98,7 +98,7 @@ export function createBlockStore(
   }
 
   function readFromDisk(block: number, isAhead: boolean): boolean {
-    const isThere = cache?.take(index.hashes, block * HASH_BYTES, (bytes) => {
+    const isThere = cache?.read(index.hashes, block * HASH_BYTES, (bytes) => {
       onDisk.delete(block);
       if (isClosed) return;
       if (bytes === null) ask(block, 1, isAhead);
@@ -118,8 +118,8 @@ export function createBlockStore(
         continue;
       }
       waiter.pieces[block - waiter.first] = given.value;
-      waiter.left -= 1;
-      if (waiter.left === 0) waiter.done(waiter.pieces);
+      waiter.remaining -= 1;
+      if (waiter.remaining === 0) waiter.done(waiter.pieces);
     }
   }
 
@@ -162,7 +162,7 @@ export function createBlockStore(
         left === 0
           ? pieces
           : new Promise<readonly Uint8Array[]>((done, failed) => {
-              fetch(first, count, { first, pieces, left, done, failed });
+              fetch(first, count, { first, pieces, remaining: left, done, failed });
               if (isLost) setTimeout(() => failed(errorOf("deadline")), LOST_MS).unref();
               lookLater();
             });
@@ -170,7 +170,7 @@ export function createBlockStore(
       if (next !== null) fetch(next.first, next.count, null);
       return answer;
     },
-    take(block, given) {
+    deliver(block, given) {
       if (given.ok || given.code === "deadline") isLost = !given.ok;
       if (given.ok) cache?.put(index.hashes, block * HASH_BYTES, given.value);
       give(block, given);

@@ -33,7 +33,7 @@ export type LocalRun = {
 };
 export type ChangedTree = {
   readonly tree: IndexBody;
-  readonly localRuns: readonly LocalRun[];
+  readonly localRanges: readonly LocalRun[];
   /** Renamed files, whose unchanged blocks come from a file at another path in the version. */
   readonly moved: readonly { readonly path: ByteString; readonly base: number }[];
 };
@@ -47,7 +47,7 @@ export type Place = {
    */
   readonly completed: string | null;
   /** Called with the number of local bytes hashed so far. */
-  readonly tell: (bytes: number, bytesTotal: number) => void;
+  readonly onProgress: (bytes: number, bytesTotal: number) => void;
 };
 
 type Readable = Pick<Version, "index" | "read">;
@@ -88,7 +88,7 @@ export async function changedTree(version: Readable, draft: Draft, place: Place)
     if (entry.local !== null || !isWhole) files.push({ entry, first });
   }
   const tree = build(builder);
-  return { tree, localRuns: await digestChanged(version, tree, files, place), moved };
+  return { tree, localRanges: await digestChanged(version, tree, files, place), moved };
 }
 
 async function digestChanged(
@@ -125,7 +125,7 @@ async function digestChanged(
           for (let at = 0; at < some.length; at += blockBytes)
             blake2b(some.subarray(at, at + blockBytes), tree.hashes, (first + block + at / blockBytes) * 32);
           bytes += some.length;
-          place.tell(bytes, bytesTotal);
+          place.onProgress(bytes, bytesTotal);
         }
         localRuns.push({
           path: entry.path,

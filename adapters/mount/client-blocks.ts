@@ -18,7 +18,7 @@ import type { Version } from "./version.ts";
  * changed are omitted.
  */
 export function runsIn(tree: IndexBody, own: ChangedTree): readonly Run[] {
-  const runs = own.localRuns.flatMap(({ path, block, count, file, offset }): Run[] => {
+  const runs = own.localRanges.flatMap(({ path, block, count, file, offset }): Run[] => {
     const [entry, before] = [findFile(tree, path), findFile(own.tree, path)];
     if (entry < 0 || before < 0) return [];
     const start = firstBlockOf(tree, entry) + block;

@@ -46,7 +46,7 @@ export async function commitChanges(
   const { directory, version, changes, draft } = mounted;
   const { index } = version;
   // An earlier upload may have reached the servers, so undoing its changes locally is itself a change to upload.
-  const wasSent = mounted.sent.isOpen(index.image);
+  const wasSent = mounted.uploadLog.hasAttempts(index.image);
   if (!draft.isChanged && !wasSent) return unchanged(voice, directory);
   if (index.hashName !== "blake2b/256" || index.blockBytes !== BLOCK_BYTES)
     return failed(
@@ -59,7 +59,7 @@ export async function commitChanges(
     return failed(
       voice,
       "index_too_large",
-      `${quoted(directory)}: ${sentenceOf(SOURCE_REASONS.index_too_large)}; ${mounted.kept}`,
+      `${quoted(directory)}: ${sentenceOf(SOURCE_REASONS.index_too_large)}; ${mounted.keptMessage}`,
       SYSEXIT.data,
     );
   const loss = options.allowEmpty ? null : lossOf(index, draft);
@@ -74,16 +74,16 @@ export async function commitChanges(
       const own = await changedTree(version, draft, {
         changes,
         completed,
-        tell: scanTeller(mounted, voice),
+        onProgress: scanTeller(mounted, voice),
       });
       if (isSameTree(index, own.tree) && !wasSent) return unchanged(voice, directory);
       const printed = await printTree(own.tree);
       const servers = serversFor(options, {
         changes,
-        voice,
+        reporter: voice,
         keys,
         storage: (disk) => withVersion(disk, version),
-        shown: (report) => ofMount(report, mounted),
+        adaptReport: (report) => ofMount(report, mounted),
       });
       const end = await upload(options, mounted, { ...own, printed }, servers, voice);
       if (end.kind === "made") await keepBlocks(own, changes, mounted.cacheBytes);
@@ -122,7 +122,7 @@ const OF_VERSION = new Map([
 function troubleOf(
   error: unknown,
   { path }: CommitOptions,
-  { kept, changes }: Mounted,
+  { keptMessage: kept, changes }: Mounted,
   voice: Voice,
 ): CommitEnd {
   if (error instanceof ErrnoError) {
@@ -154,7 +154,7 @@ function troubleOf(
  * Adapts a scan report for a mount: names the mounted directory instead of the changes directory, and lists its private
  * files.
  */
-function ofMount(report: Report, { directory: source, draft: { closed } }: Mounted): Report {
+function ofMount(report: Report, { directory: source, draft: { privatePaths: closed } }: Mounted): Report {
   if (report.type === "scan") return { ...report, source };
   if (report.type !== "scanned") return report;
   const names = closed.slice(0, NAMES_MAX).map((each) => textOfPath(each));

@@ -35,7 +35,7 @@ export type Control = {
   close(): Promise<void>;
 };
 export type Talk = {
-  ask(demand: Demand): Promise<Reply>;
+  request(demand: Demand): Promise<Reply>;
   close(): void;
   /** Resolves when either side closes the connection. */
   readonly closed: Promise<void>;
@@ -174,7 +174,7 @@ export function talkTo(folder: string): Promise<Talk | null> {
       onMessage(socket, (message) => waiting.shift()?.(message as Reply));
       done({
         closed: new Promise((ended) => socket.once("close", () => ended())),
-        ask: (demand) =>
+        request: (demand) =>
           new Promise((give) => {
             if (!socket.writable) return give({ trouble: ENDED });
             waiting.push(give);

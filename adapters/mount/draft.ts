@@ -12,7 +12,7 @@ export type Draft = {
    * New and changed entries that other users cannot read locally, but will be able to read on the servers. As in an
    * ordinary upload, entries below a listed directory are omitted.
    */
-  readonly closed: readonly ByteString[];
+  readonly privatePaths: readonly ByteString[];
 };
 
 export type DraftEntry =

@@ -46,9 +46,9 @@ export type FileSystem = {
    */
   read(file: Ino, offset: number, length: number): Answer<readonly Uint8Array[]>;
   /** Increments the inode's FUSE lookup count. */
-  learnt(ino: Ino): void;
+  recordLookup(ino: Ino): void;
   /** Decrements the inode's FUSE lookup count by `times`. An inode with no lookups and no names can be freed. */
-  forgotten(ino: Ino, times: number): void;
+  forget(ino: Ino, times: number): void;
   /** The write operations, or null if the mount is read-only. */
   readonly changes: Changes | null;
 };

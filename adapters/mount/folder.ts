@@ -73,7 +73,7 @@ export type MountFolder = FolderLock & {
   /** Path of the changes directory, to pass to `createTree`. */
   readonly changes: string;
   /** Log of the attempts to upload these changes. */
-  readonly sent: SentNotes;
+  readonly uploadLog: SentNotes;
   /** Path of the log file, which receives the process's output after it detaches from the terminal. */
   readonly log: string;
   read(): { readonly record: MountRecord; readonly text: Uint8Array } | null;
@@ -84,8 +84,8 @@ export type MountFolder = FolderLock & {
    */
   prepare(record: MountRecord, text: Uint8Array): () => void;
   /** Records why the changes were kept locally, or clears the reason if `why` is null. */
-  keepWhy(why: KeptWhy | null): void;
-  whyKept(): KeptWhy | null;
+  writeKeepReason(why: KeptWhy | null): void;
+  readKeepReason(): KeptWhy | null;
   remove(): void;
   /** Returns true if the control socket exists, as it does while a process serves the mount. */
   isMounted(): boolean;
@@ -132,7 +132,7 @@ export function placeOf(directory: string): string {
 
 /**
  * Returns the state directory for a mount point.
- * @param directory  a canonical path from `placeOf`
+ * @param directory  a canonical path from `positionOf`
  */
 export function folderOf(directory: string): MountFolder | null {
   const mounts = mountsFolder();
@@ -179,7 +179,7 @@ function folderAt(path: string): MountFolder {
   return {
     path,
     changes,
-    sent: openSent(join(path, "sent")),
+    uploadLog: openSent(join(path, "sent")),
     log: join(path, "log"),
     read: () => prepared() ?? read("", ""),
     prepare(record, text) {
@@ -194,7 +194,7 @@ function folderAt(path: string): MountFolder {
         }
       };
     },
-    keepWhy(why) {
+    writeKeepReason(why) {
       const file = join(path, WHY);
       try {
         if (why === null) rmSync(file, { force: true });
@@ -203,7 +203,7 @@ function folderAt(path: string): MountFolder {
         // If the disk is full, the next command reports the reason again.
       }
     },
-    whyKept() {
+    readKeepReason() {
       try {
         return JSON.parse(readUtf8(join(path, WHY))) as KeptWhy;
       } catch {

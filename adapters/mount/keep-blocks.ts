@@ -15,7 +15,7 @@ const KEEP_MS = 5_000;
 
 /** @param changes  the mount's changes directory */
 export async function keepBlocks(
-  { tree, localRuns }: ChangedTree,
+  { tree, localRanges: localRuns }: ChangedTree,
   changes: string,
   cacheBytes: number,
 ): Promise<void> {
@@ -38,7 +38,7 @@ export async function keepBlocks(
             const own = bytes.subarray(nth * blockBytes, nth * blockBytes + length);
             cache.put(tree.hashes, (first + at + nth) * HASH_BYTES, own);
           }
-          await cache.written();
+          await cache.flush();
         }
       } finally {
         await from.close();

@@ -25,11 +25,11 @@ export type KeptTimes = {
    * Returns the mtime of each entry, in nanoseconds since the Unix epoch.
    * @param signedMs  fallback time for files that are not in the cache and for which no server reports a time
    */
-  of(version: Version, signedMs?: number | null): Promise<BigInt64Array>;
+  timesOf(version: Version, signedMs?: number | null): Promise<BigInt64Array>;
   /** The times to request from a server: always (`true`), or only if its version differs from this cached one. */
   readonly wanted: true | Rank;
   /** Stores the times with which a version is being served. */
-  keep(version: Version, times: BigInt64Array): void;
+  store(version: Version, times: BigInt64Array): void;
 };
 
 type Note = {
@@ -73,7 +73,7 @@ export function openKeptTimes(path: VPath, entryPoints: readonly string[]): Kept
   }
 
   return {
-    async of(version, signedMs = version.origin.timestamp) {
+    async timesOf(version, signedMs = version.origin.timestamp) {
       const { index, times: told } = version;
       const times = timesOfSignature(index, signedMs);
       if (told !== null) tell(version, told, times);
@@ -101,7 +101,7 @@ export function openKeptTimes(path: VPath, entryPoints: readonly string[]): Kept
       if (note === undefined || note.signed === null) return true;
       return { image: note.image, timestamp: note.signed };
     },
-    keep(version, times) {
+    store(version, times) {
       if (folder === null) return;
       const cluster = clusterOf(version);
       const found = find(cluster);

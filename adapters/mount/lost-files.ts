@@ -12,14 +12,14 @@ import type { Draft } from "./draft.ts";
 /** File counts for the error message. `hidden` counts the remaining dotfiles, which `rm -rf ./site/*` leaves behind. */
 export type Loss = { readonly before: number; readonly hidden: number };
 
-type Counts = { readonly all: number; readonly shown: number };
+type Counts = { readonly all: number; readonly visible: number };
 
 /** Returns the file counts if the changes empty the directory, or null if it still has files or never had any. */
 export function lossOf(index: PackedIndex, { entries }: Draft): Loss | null {
   const left = countsOf(entries.filter(({ kind }) => kind !== "directory").map(({ path }) => path));
-  if (left.shown > 0) return null;
+  if (left.visible > 0) return null;
   const before = countsOf(pathsIn(index));
-  if (before.shown === 0 && (left.all > 0 || before.all === 0)) return null;
+  if (before.visible === 0 && (left.all > 0 || before.all === 0)) return null;
   return { before: before.all, hidden: left.all };
 }
 
@@ -39,5 +39,5 @@ function countsOf(paths: Iterable<string>): Counts {
     all += 1;
     if (!path.includes("/.")) shown += 1;
   }
-  return { all, shown };
+  return { all, visible: shown };
 }

@@ -20,7 +20,7 @@ export type MountedOptions = {
   readonly isShared: boolean;
   readonly tree: FileSystem;
   /** The mount's state directory, which holds the control socket and the changes. */
-  readonly folder: string;
+  readonly stateDirectory: string;
   /** True if the mount never switches to another version. */
   readonly isPinned: boolean;
   /** For a mount that follows new versions: switches to a newer version immediately, if there is one. */
@@ -44,9 +44,9 @@ export type Mounted = {
   /** Unmounts the directory, after which `gone` resolves. */
   readonly detach: () => void;
   /** Resolves once the directory is unmounted and no command is uploading or discarding its changes. */
-  readonly gone: Promise<void>;
+  readonly unmounted: Promise<void>;
   /** Invalidates Linux's caches after a version switch, so that applications see the change immediately. */
-  readonly renew: (outdated: Outdated) => Promise<void>;
+  readonly invalidateCaches: (outdated: Outdated) => Promise<void>;
 };
 
 /** Margin added to the tree's own timeout, so that the tree fails first with a more specific error. */
@@ -62,7 +62,7 @@ export async function mountTree(
     directory,
     isShared,
     tree,
-    folder,
+    stateDirectory: folder,
     isPinned,
     catchUp,
     accessMs,
@@ -81,7 +81,7 @@ export async function mountTree(
   const channel = openChannel(fd, {
     handle: (request) => requests.handle(request),
     isWaiting: () => requests.isWaiting(),
-    gone() {
+    onUnmounted() {
       requests.fail();
       const free = control?.close();
       isOpen = false;
@@ -96,8 +96,8 @@ export async function mountTree(
   const [uid, gid] = [process.geteuid?.() ?? 0, process.getegid?.() ?? 0];
   const requests: Requests = createRequests(channel, {
     files: tree,
-    sight: { uid, gid, validMs: isPinned ? PINNED_MS : CHANGING_MS },
-    room: () => (tree.changes === null ? { totalBytes: totalBytes(), freeBytes: 0 } : roomAt(folder)),
+    defaults: { uid, gid, validMs: isPinned ? PINNED_MS : CHANGING_MS },
+    usage: () => (tree.changes === null ? { totalBytes: totalBytes(), freeBytes: 0 } : roomAt(folder)),
     deadlineMs: accessMs + LATE_MS,
     catchUp,
     crashed,
@@ -148,7 +148,7 @@ export async function mountTree(
       })),
     release,
   );
-  return accepted({ detach, gone, renew });
+  return accepted({ detach, unmounted: gone, invalidateCaches: renew });
 }
 
 function roomAt(folder: string): Room {

@@ -92,14 +92,14 @@ export async function openVersion(
         keys: [],
         report: () => {},
         stop: stop.signal,
-        taker: { take: (block, given) => store?.take(block, given) },
+        taker: { take: (block, given) => store?.deliver(block, given) },
         ready(feed) {
           const found = openedBy(state);
           if (found === null) return;
           const { index } = found;
           const ask: Ask = (first, count, isAhead) => feed({ kind: "want_blocks", first, count, isAhead });
           const blocks = createBlockStore(index, cache, ask, () => {
-            const known = state.givers?.known ?? [];
+            const known = state.blockSources?.known ?? [];
             const refusing = known.filter((address) => refusalAt(address) === "key_not_allowed");
             if (refusing.length > 0 && refusing.length === known.length) return "all";
             // Only the first server is known to have accepted our key, because it sent the index. The others may never

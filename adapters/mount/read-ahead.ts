@@ -17,7 +17,7 @@ export type ReadAhead = {
  * A sequential read stream. `files` counts the files that it has covered, and `end` is the end block of the latest
  * file.
  */
-type Run = { read: number; next: number; asked: number; files: number; end: number };
+type Run = { blocksRead: number; next: number; prefetchedTo: number; files: number; end: number };
 
 const AHEAD_MAX = 256; // 256 blocks are 8 MiB.
 const RUNS_MAX = 64; // Number of concurrent sequential readers that we track.
@@ -37,24 +37,24 @@ export function createReadAhead(blocks: number): ReadAhead {
       );
       const [run] = at < 0 ? [] : runs.splice(at, 1);
       if (run === undefined) {
-        runs.push({ read: count, next: behind, asked: behind, files: 1, end });
+        runs.push({ blocksRead: count, next: behind, prefetchedTo: behind, files: 1, end });
         if (runs.length > RUNS_MAX) runs.shift();
         return null;
       }
       runs.push(run);
-      run.read += count;
+      run.blocksRead += count;
       if (end > run.end) {
         run.files += 1;
         run.end = end;
       }
       run.next = Math.max(run.next, behind);
       const limit = run.files < FILES_MIN ? end : blocks;
-      const window = Math.min(AHEAD_MAX, run.read >> 2);
-      const from = Math.max(run.asked, run.next);
+      const window = Math.min(AHEAD_MAX, run.blocksRead >> 2);
+      const from = Math.max(run.prefetchedTo, run.next);
       const to = Math.min(limit, run.next + window);
       // Prefetch in large batches, because one request per block would be slower.
       if (to <= from || (to < limit && to - from < window / 2)) return null;
-      run.asked = to;
+      run.prefetchedTo = to;
       return { first: from, count: to - from };
     },
   };

@@ -13,9 +13,9 @@ import { shrinkQuietly, syscall, writeAll } from "./tree/syscall.ts";
 
 export type Room = {
   /** Grows the reservation by `bytes`. Throws `ENOSPC` if the disk is too full. */
-  need(bytes: number): void;
+  reserve(bytes: number): void;
   /** Resets the reservation after an upload, given the size of the new index. */
-  renew(bytes: number): void;
+  reset(bytes: number): void;
   close(): void;
 };
 
@@ -57,7 +57,7 @@ export function openRoom(folder: string, indexBytes: number): Room {
   renew(indexBytes);
 
   return {
-    need(bytes) {
+    reserve(bytes) {
       needed += bytes;
       try {
         grow();
@@ -66,7 +66,7 @@ export function openRoom(folder: string, indexBytes: number): Room {
         throw error;
       }
     },
-    renew,
+    reset: renew,
     close: () => closeQuietly(file),
   };
 }
@@ -84,7 +84,7 @@ export function takeRoom(folder: string): void {
 export function keepingRoom(tree: FileSystem, room: Room): FileSystem {
   const { changes } = tree;
   if (changes === null) return tree;
-  const named = (name: string): void => room.need(2 * name.length + ENTRY_BYTES);
+  const named = (name: string): void => room.reserve(2 * name.length + ENTRY_BYTES);
   const keeping: Changes = {
     ...changes,
     createFile(directory, name, ...more) {
@@ -104,7 +104,7 @@ export function keepingRoom(tree: FileSystem, room: Room): FileSystem {
       return changes.addName(ino, directory, name);
     },
     write(file, offset, bytes) {
-      room.need(Math.ceil(bytes.length / SHARE));
+      room.reserve(Math.ceil(bytes.length / SHARE));
       changes.write(file, offset, bytes);
     },
   };

@@ -30,13 +30,13 @@ export type Mounted = {
   /** The mount point, for use in messages. */
   readonly directory: string;
   /** A sentence for messages that tells the user where the changes are kept until they are uploaded. */
-  readonly kept: string;
+  readonly keptMessage: string;
   /** The mounted version, which supplies the rest of partly modified blocks. */
   readonly version: Version;
   /** The directory that stores the mount's local changes. */
   readonly changes: string;
   readonly draft: Draft;
-  readonly sent: SentNotes;
+  readonly uploadLog: SentNotes;
   /** Size limit of the local block cache. */
   readonly cacheBytes: number;
 };
@@ -56,7 +56,7 @@ export async function upload(
   voice: Voice,
 ): Promise<CommitEnd> {
   const { path } = options;
-  const { directory, kept, version } = mounted;
+  const { directory, keptMessage: kept, version } = mounted;
   const superseded = (winner: ImageId): CommitEnd => {
     const todo = "to reapply them on top of it, run `ciruela mount commit --redo`";
     const message = `${supersededSentence(path, winner)}: ${kept}; ${todo}`;
@@ -65,8 +65,8 @@ export async function upload(
   const tellRedo = (winner: ImageId): void =>
     voice.note(`${supersededSentence(path, winner)}: reapplying your changes on top of it`);
   const { image } = version.index;
-  const known = await mounted.sent.read(image);
-  const noted = mounted.sent.begin(image, own.printed);
+  const known = await mounted.uploadLog.read(image);
+  const noted = mounted.uploadLog.begin(image, own.printed);
   const isOurs = new Set([image, ...known.flatMap(({ images }) => images)]);
   // Check whether most servers have moved on. A lagging server would accept our upload, which would undo the newer
   // version.
@@ -96,7 +96,7 @@ export async function upload(
         );
       const sent = [];
       for (const each of known)
-        sent.push({ tree: each.index, wasThere: await wasThere(index.image, image, each, servers) });
+        sent.push({ tree: each.index, wasCommitted: await wasThere(index.image, image, each, servers) });
       const merged = mergeTrees(version.index, own.tree, index, sent);
       if (!merged.ok) return conflict(voice, path, kept, merged.conflicts);
       const { tree } = merged;
@@ -139,7 +139,7 @@ async function wasThere(
   servers: Servers,
 ): Promise<boolean> {
   if (images.includes(now)) return true;
-  return now !== before && (hasArrived || (await servers.had(images)));
+  return now !== before && (hasArrived || (await servers.wasCommitted(images)));
 }
 
 function conflict(voice: Voice, path: string, kept: string, paths: readonly ByteString[]): CommitEnd {

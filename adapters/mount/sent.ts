@@ -23,14 +23,14 @@ export type Sent = Printed & {
 
 export type SentNotes = {
   /** Returns true if any upload of changes to version `base` was attempted. */
-  isOpen(base: ImageId): boolean;
+  hasAttempts(base: ImageId): boolean;
   /** Returns the attempts for version `base`, newest first. */
   read(base: ImageId): Promise<readonly Sent[]>;
   /** Logs the tree of a new attempt, and returns a handle for adding its images. */
   begin(base: ImageId, own: Printed): SentNote;
   has(base: ImageId, image: ImageId): boolean;
   /** Records that at least half of the servers have this image. */
-  arrived(base: ImageId, image: ImageId): void;
+  markArrived(base: ImageId, image: ImageId): void;
   /** Deletes the log, after the changes were committed or discarded. */
   clear(): void;
 };
@@ -79,7 +79,7 @@ export function openSent(folder: string): SentNotes {
   }
 
   return {
-    isOpen: (base) => notes(base).some(({ note }) => note.images.length > 0),
+    hasAttempts: (base) => notes(base).some(({ note }) => note.images.length > 0),
     async read(base) {
       const all: Sent[] = [];
       for (const { number, note } of notes(base)) {
@@ -115,7 +115,7 @@ export function openSent(folder: string): SentNotes {
       };
     },
     has: (base, image) => notes(base).some(({ note }) => note.images.includes(image)),
-    arrived(base, image) {
+    markArrived(base, image) {
       const found = notes(base).find(({ note }) => note.images.includes(image));
       if (found !== undefined && found.note.hasArrived !== true)
         write(found.number, { ...found.note, hasArrived: true });

@@ -67,7 +67,7 @@ export type Servers = {
   /** Returns the servers that have a different image, or an empty list if they are fewer than half. */
   replacedAt(image: ImageId): Promise<readonly string[]>;
   /** Returns true if one of these images reached half of the servers and was not rolled back. */
-  had(images: readonly ImageId[]): Promise<boolean>;
+  wasCommitted(images: readonly ImageId[]): Promise<boolean>;
   /** Returns true if at least half of the servers have the image, so that its upload counts as successful. */
   isOnHalf(image: ImageId): Promise<boolean>;
   /**
@@ -80,17 +80,17 @@ export type Servers = {
 export type FromHere = {
   /** The directory that stores the mount's local changes. */
   readonly changes: string;
-  readonly voice: Voice;
+  readonly reporter: Voice;
   readonly keys: readonly SigningKey[];
   /** Wraps the storage port from which the upload reads its blocks. */
   readonly storage: (disk: Storage) => Storage;
   /** Adapts a report before it is displayed to the user. */
-  readonly shown: (report: Report) => Report;
+  readonly adaptReport: (report: Report) => Report;
 };
 
 export function serversOf(
   options: CommitOptions,
-  { changes, voice, keys, storage, shown }: FromHere,
+  { changes, reporter: voice, keys, storage, adaptReport: shown }: FromHere,
 ): Servers {
   const { path, port, clusters } = options;
   const entryPoints = clusters[0]?.entryPoints ?? [];
@@ -113,7 +113,7 @@ export function serversOf(
     },
     isOnHalf: async (image) => isOnHalf(await look(), image),
     replacedAt: async (image) => replacedAt(await look(), image),
-    async had(images) {
+    async wasCommitted(images) {
       const all = await look();
       const { versions } = releasesAt(all.filter(({ answered }) => answered));
       return versions.some(
@@ -129,11 +129,11 @@ export function serversOf(
       return leaveAfter(
         () =>
           replaceVersion(own, { ...source, ...(newest === undefined ? {} : { newest }) }, keys, {
-            voice,
-            left,
+            reporter: voice,
+            redosLeft: left,
             arriving,
             storage: (disk) => withPrinted(storage(disk), tree, printed),
-            shown,
+            rewriteReport: shown,
           }),
         () => removeQuietly(given),
       );

@@ -44,9 +44,9 @@ export function keepingWhole(files: FileSystem): FileSystem {
   return {
     ...files,
     changes: keeping,
-    forgotten(file, times) {
+    forget(file, times) {
       whole.delete(file);
-      files.forgotten(file, times);
+      files.forget(file, times);
     },
   };
 }

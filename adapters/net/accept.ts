@@ -25,7 +25,7 @@ export function admitAll(
   server.on("connection", (first: Socket) => {
     if (ours.has(first)) return;
     ignoreErrors(first);
-    const guest = admission.enter(plainHost(first.remoteAddress ?? ""));
+    const guest = admission.acquire(plainHost(first.remoteAddress ?? ""));
     if (guest === null) first.destroy();
     else take(first, guest);
     acceptOthers();
@@ -37,14 +37,14 @@ export function admitAll(
     for (const end = performance.now() + TURN_MS; performance.now() < end; ) {
       const next = accept(listener);
       if (next === null) return;
-      const guest = admission.enter(plainHost(next.host));
+      const guest = admission.acquire(plainHost(next.host));
       if (guest === null) {
         closeQuietly(next.fd);
         continue;
       }
       const socket = socketOf(next.fd);
       if (socket === null) {
-        guest.leave();
+        guest.release();
         continue;
       }
       socket.setNoDelay(true);
@@ -55,8 +55,8 @@ export function admitAll(
   }
 
   function take(socket: Socket, guest: Guest): void {
-    socket.once("close", () => guest.leave());
-    guest.idle(() => socket.destroy());
+    socket.once("close", () => guest.release());
+    guest.markIdle(() => socket.destroy());
     welcome(socket, guest);
   }
 }

@@ -50,8 +50,8 @@ export type Access = {
   /**
    * Authorises a WebSocket upgrade. `proof` is null for an unauthenticated client, which only a closed server rejects.
    */
-  link(request: IncomingMessage, done: (refusal: Refusal | null, proof: Proof | null) => void): void;
-  page(request: IncomingMessage, target: string, done: (answer: Refusal | Granted) => void): void;
+  authoriseUpgrade(request: IncomingMessage, done: (refusal: Refusal | null, proof: Proof | null) => void): void;
+  authorisePage(request: IncomingMessage, target: string, done: (answer: Refusal | Granted) => void): void;
 };
 
 /** Response to a plaintext request in closed mode (RFC 9110, section 15.5.22). */
@@ -120,14 +120,14 @@ export function createAccess(options: AccessOptions): Access {
 
   return {
     isClosed,
-    link(request, done) {
+    authoriseUpgrade(request, done) {
       if (isClosed() && !(request.socket instanceof TLSSocket)) return done(NEEDS_TLS, null);
       proofOf(request, (proof) => {
         const isAllowed = !isClosed() || (proof !== null && isKnown(proof));
         done(isAllowed ? null : NEEDS_PROOF, proof);
       });
     },
-    page(request, target, done) {
+    authorisePage(request, target, done) {
       if (isRelayRequest(target)) return grantRelay(request, target, done);
       const delegated = parseDelegatedRequest(target);
       const granted: Granted = { target, headers: {} };

@@ -13,15 +13,15 @@ import { networkOf } from "./address.ts";
 
 export type Admission = {
   /** Reserves a slot for a new connection from `host`. Returns null if the connection must be refused. */
-  enter(host: string): Guest | null;
+  acquire(host: string): Guest | null;
 };
 
 export type Guest = {
-  /** Marks the connection as idle. If its slot is needed, `giveWay` is called and must close the connection. */
-  idle(giveWay: () => void): void;
-  busy(): void;
+  /** Marks the connection as idle. If its slot is needed, `evict` is called and must close the connection. */
+  markIdle(giveWay: () => void): void;
+  markBusy(): void;
   /** Releases the slot when the connection has closed. Safe to call more than once. */
-  leave(): void;
+  release(): void;
 };
 
 /** Reserved per peer, which dials one connection, and another while the old one is silent. */
@@ -39,7 +39,7 @@ export type AdmissionOptions = {
 type Party = {
   count: number;
   /** The idle connections from this address, longest idle first. */
-  readonly idle: Map<Guest, { readonly since: number; readonly giveWay: () => void }>;
+  readonly idle: Map<Guest, { readonly since: number; readonly evict: () => void }>;
 };
 
 export function createAdmission(options: AdmissionOptions): Admission {
@@ -62,9 +62,9 @@ export function createAdmission(options: AdmissionOptions): Admission {
   function displace(party: Party): boolean {
     const [oldest] = party.idle;
     if (oldest === undefined) return false;
-    const [guest, { since, giveWay }] = oldest;
+    const [guest, { since, evict: giveWay }] = oldest;
     if (performance.now() - since < IDLE_MS_MIN) return false;
-    guest.leave();
+    guest.release();
     giveWay();
     return true;
   }
@@ -79,12 +79,12 @@ export function createAdmission(options: AdmissionOptions): Admission {
     all += 1;
     let isHere = true;
     const guest: Guest = {
-      idle(giveWay) {
+      markIdle(giveWay) {
         party.idle.delete(guest);
-        if (isHere) party.idle.set(guest, { since: performance.now(), giveWay });
+        if (isHere) party.idle.set(guest, { since: performance.now(), evict: giveWay });
       },
-      busy: () => void party.idle.delete(guest),
-      leave() {
+      markBusy: () => void party.idle.delete(guest),
+      release() {
         if (!isHere) return;
         isHere = false;
         party.idle.delete(guest);
@@ -98,7 +98,7 @@ export function createAdmission(options: AdmissionOptions): Admission {
   }
 
   return {
-    enter(host) {
+    acquire(host) {
       const address = isPeer(host) ? host : networkOf(host);
       const party = parties.get(address) ?? { count: 0, idle: new Map() };
       const asStranger = strange(address, party.count + 1);

@@ -16,13 +16,13 @@ export type DialOptions = {
   /** The protocol features that this side offers. */
   readonly offer: string;
   /** Returns the features that the remote side offers, once it has responded. */
-  readonly answer: () => string | undefined;
+  readonly remoteOffer: () => string | undefined;
   /** Opens the TLS session, or is null for a plaintext connection. */
   readonly session: (() => Promise<Session>) | null;
 };
 
 /** Returns null if the address cannot be written as a URL: an IPv6 address with a zone, or a port above 65535. */
-export function dialSocket({ address, localAddress, offer, answer, session }: DialOptions): WebSocket | null {
+export function dialSocket({ address, localAddress, offer, remoteOffer: answer, session }: DialOptions): WebSocket | null {
   const url = `ws://${address}/`;
   if (!URL.canParse(url)) return null;
   return new WebSocket(url, {

@@ -108,14 +108,14 @@ export async function openHttpServer(options: HttpOptions): Promise<HttpServer> 
     (request, response) => {
       if (!isAlone(request, response)) return;
       const { socket } = request;
-      guests.get(socket)?.busy();
+      guests.get(socket)?.markBusy();
       response.once("close", () => {
-        if (answering.get(socket)?.size === 0) guests.get(socket)?.idle(() => socket.destroy());
+        if (answering.get(socket)?.size === 0) guests.get(socket)?.markIdle(() => socket.destroy());
       });
       const { url, host } = targetOf(request);
       const health = access.isClosed() && isLoopback(socket) ? (options.health?.(url) ?? null) : null;
       if (health !== null) return endHealth(response, health);
-      access.page(request, url, (granted) => {
+      access.authorisePage(request, url, (granted) => {
         if ("status" in granted) return refuse(response, granted);
         for (const [name, value] of Object.entries(granted.headers)) response.setHeader(name, value);
         answer(options, desks, request, response, { url: granted.target, host }, granted);
@@ -164,10 +164,10 @@ export async function openHttpServer(options: HttpOptions): Promise<HttpServer> 
   });
   server.on("upgrade", (request: IncomingMessage, socket: Duplex, head: Buffer) => {
     socket.on("error", () => socket.destroy()); // Needed until the WebSocket layer takes over the socket.
-    access.link(request, (refusal, proof) => {
+    access.authoriseUpgrade(request, (refusal, proof) => {
       if (closed !== null) socket.destroy();
       else if (refusal !== null) endWith(socket, printRefusal(refusal));
-      else options.upgrade(request, socket, head, () => guests.get(socket)?.busy(), proof);
+      else options.upgrade(request, socket, head, () => guests.get(socket)?.markBusy(), proof);
     });
   });
   server.on("clientError", (_, socket: Duplex) => {
@@ -293,7 +293,7 @@ function answer(
   if (document !== null) return endDocument(response, document);
   const isPeer = options.isPeer?.(plainHost(request.socket.remoteAddress ?? "")) === true;
   const desk = desks[isPeer ? "peers" : "strangers"];
-  desk.ask(url, response, (page) => {
+  desk.request(url, response, (page) => {
     if (page === "failed") return end(response, 500, "Internal Server Error");
     if (page === null) return lead(desk, url, response);
     response.setHeader("Content-Type", page.type);
@@ -338,7 +338,7 @@ function targetOf({ url = "", headers }: IncomingMessage): Target {
 /** Redirects to the same path with a trailing slash if that page exists, and responds with 404 otherwise. */
 function lead(desk: PageDesk, url: string, response: ServerResponse): void {
   if (!/^\/[a-z][a-z/-]*[a-z]$/.test(url)) return end(response, 404, NO_PAGE);
-  desk.ask(`${url}/`, response, (page) => {
+  desk.request(`${url}/`, response, (page) => {
     if (page === null || page === "failed") return end(response, 404, NO_PAGE);
     // Use a relative URL, so that the redirect keeps a reverse proxy's path prefix.
     response.setHeader("Location", `${url.slice(url.lastIndexOf("/") + 1)}/`);

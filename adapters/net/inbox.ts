@@ -14,20 +14,20 @@ export type Inbox<Link> = {
   /** Returns true if the connection has queued messages, in which case the caller should stop reading from it. */
   has(link: Link): boolean;
   /** Resumes connections that were waiting for their responses to be sent. */
-  goOn(): void;
-  /** Handles a closed connection: processes its queued messages unless the queue is too full, and then calls `last`. */
+  resume(): void;
+  /** Handles a closed connection: processes its queued messages unless the queue is too full, and then calls `onDrained`. */
   finish(link: Link, last: () => void): void;
   drop(link: Link): void;
 };
 
 export type InboxOptions<Link extends { readonly host: string }> = {
-  look(link: Link, message: Buffer): void;
+  process(link: Link, message: Buffer): void;
   /** Returns true if the connection's send buffer has space for a response. */
   isReady(link: Link): boolean;
   /** Called when a connection's queue becomes empty, so that reading can resume. */
-  emptied(link: Link): void;
+  onEmpty(link: Link): void;
   /** Called when the queue is full and this connection's host has exceeded its share. */
-  overflown(link: Link): void;
+  onOverflow(link: Link): void;
 };
 
 const TURN_MS = 2; // Time slice per event loop iteration.
@@ -37,7 +37,7 @@ const SHARES_MIN = 8; // Ensures that a single host never gets the whole queue.
 const MESSAGE_BYTES = 256; // Estimated memory overhead per queued message.
 const LONG_BYTES = 64 * 1024; // Longer messages (indexes) took several reads to arrive, and ignore the time slice.
 
-type Queued = { readonly messages: Buffer[]; last: (() => void) | null };
+type Queued = { readonly messages: Buffer[]; onDrained: (() => void) | null };
 
 export function createInbox<Link extends { readonly host: string }>(
   options: InboxOptions<Link>,
@@ -70,18 +70,18 @@ export function createInbox<Link extends { readonly host: string }>(
     isPlanned = false;
     // A connection with more messages moves to the end of the map, where this loop visits it again.
     for (const [link, own] of queued) {
-      if (own.last === null && !options.isReady(link)) continue;
+      if (own.onDrained === null && !options.isReady(link)) continue;
       if (!hasTime()) return plan();
       const message = own.messages.shift();
       assert(message !== undefined, "a queued connection has at least one message");
       count(link, -costOf(message));
       queued.delete(link);
       queued.set(link, own);
-      options.look(link, message);
+      options.process(link, message);
       if (own.messages.length > 0) continue;
       queued.delete(link);
-      if (own.last === null) options.emptied(link);
-      else own.last();
+      if (own.onDrained === null) options.onEmpty(link);
+      else own.onDrained();
     }
   }
 
@@ -103,20 +103,20 @@ export function createInbox<Link extends { readonly host: string }>(
       const own = queued.get(link);
       const isLong = message.length > LONG_BYTES;
       if (own === undefined && options.isReady(link) && (hasTime() || isLong))
-        return options.look(link, message);
-      if (own === undefined) queued.set(link, { messages: [message], last: null });
+        return options.process(link, message);
+      if (own === undefined) queued.set(link, { messages: [message], onDrained: null });
       else own.messages.push(message);
       const ofHost = count(link, costOf(message));
       const share = QUEUED_BYTES_MAX / Math.max(SHARES_MIN, hosts.size);
-      if (bytes > QUEUED_BYTES_MAX && ofHost > share) return options.overflown(link);
+      if (bytes > QUEUED_BYTES_MAX && ofHost > share) return options.onOverflow(link);
       plan();
     },
     has: (link) => queued.has(link),
-    goOn: plan,
+    resume: plan,
     finish(link, last) {
       const own = queued.get(link);
       if (own !== undefined && bytes <= QUEUED_BYTES_MAX / 2) {
-        own.last = last;
+        own.onDrained = last;
         return plan();
       }
       drop(link);

@@ -45,8 +45,8 @@ export function createNames(options: NamesOptions): SystemNames {
 
   async function ask(host: string): Promise<readonly string[]> {
     const [four, six] = await Promise.all([
-      nameServers.ask((resolver) => resolver.resolve4(host)),
-      nameServers.ask((resolver) => resolver.resolve6(host)),
+      nameServers.query((resolver) => resolver.resolve4(host)),
+      nameServers.query((resolver) => resolver.resolve6(host)),
     ]);
     return [...four, ...six];
   }
@@ -56,7 +56,7 @@ export function createNames(options: NamesOptions): SystemNames {
    * port.
    */
   async function findService(service: string, defaultPort: number): Promise<readonly Address[]> {
-    const records = await asking(() => nameServers.ask((resolver) => resolver.resolveSrv(service)));
+    const records = await asking(() => nameServers.query((resolver) => resolver.resolveSrv(service)));
     // A target of "." means that the service is not available (RFC 2782). Node reports it as an empty name.
     const targets = (records ?? []).filter(({ name }) => name !== "" && name !== "." && !isOddAddress(name));
     const found = await Promise.all(

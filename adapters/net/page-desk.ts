@@ -21,9 +21,9 @@ const READ_RATE_MIN = 32;
 
 export type PageDesk = {
   /**
-   * Calls `answer` when the page is rendered, which may be at once. It is not called if the client disconnects first.
+   * Calls `respond` when the page is rendered, which may be at once. It is not called if the client disconnects first.
    */
-  ask(path: string, reader: ServerResponse, answer: Answer): void;
+  request(path: string, reader: ServerResponse, answer: Answer): void;
 };
 type Answer = (page: Page | null | "failed") => void;
 export type Page = { readonly type: string; readonly bytes: Buffer };
@@ -37,7 +37,7 @@ export class TextPage {
     this.text = text;
   }
 }
-type Asked = { readonly reader: ServerResponse; readonly answer: Answer };
+type Asked = { readonly response: ServerResponse; readonly respond: Answer };
 
 export type PageDeskOptions = {
   /** Returns a JSON value or a `TextPage` for exactly this request target, or null if there is no such page. */
@@ -66,14 +66,14 @@ export function createPageDesk({ page, pageFailed }: PageDeskOptions): PageDesk 
     for (const [path, all] of waiting) {
       if (rests || unread >= PAGE_BYTES_MAX) return;
       waiting.delete(path);
-      const asked = all.filter(({ reader }) => !reader.destroyed);
+      const asked = all.filter(({ response: reader }) => !reader.destroyed);
       if (asked.length === 0) continue;
       const start = performance.now();
       const made = make(path);
       rests = true;
       setTimeout(wake, (performance.now() - start) * REST_FACTOR).unref();
       if (made !== null && made !== "failed") follow(made.bytes.length, asked);
-      for (const { answer } of asked) answer(made);
+      for (const { respond: answer } of asked) answer(made);
     }
   }
 
@@ -86,7 +86,7 @@ export function createPageDesk({ page, pageFailed }: PageDeskOptions): PageDesk 
   function follow(bytes: number, asked: readonly Asked[]): void {
     let readers = asked.length;
     unread += bytes;
-    for (const { reader } of asked) {
+    for (const { response: reader } of asked) {
       const cut = setTimeout(() => reader.destroy(), READ_MS_MAX + bytes / READ_RATE_MIN).unref();
       reader.once("close", () => {
         clearTimeout(cut);
@@ -99,10 +99,10 @@ export function createPageDesk({ page, pageFailed }: PageDeskOptions): PageDesk 
   }
 
   return {
-    ask(path, reader, answer) {
+    request(path, reader, answer) {
       const all = waiting.get(path);
-      if (all === undefined) waiting.set(path, [{ reader, answer }]);
-      else all.push({ reader, answer });
+      if (all === undefined) waiting.set(path, [{ response: reader, respond: answer }]);
+      else all.push({ response: reader, respond: answer });
       turn();
     },
   };

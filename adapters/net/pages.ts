@@ -43,11 +43,11 @@ export type PagesOptions = {
   /**
    * Called before the result on a timeout. Unlike a server that refuses the connection, this one may still be running.
    */
-  readonly silent?: () => void;
+  readonly onTimeout?: () => void;
   /** Opens TLS sessions. If absent, all requests are sent in plaintext. */
   readonly dialler?: Dialler;
   /** Called before the result if a closed server knows the user's key but does not allow it to read this page. */
-  readonly forbidden?: (address: Address, path: string) => void;
+  readonly onForbidden?: (address: Address, path: string) => void;
 };
 
 /** TLS sessions per server. Each needs a signature, for which an SSH agent may prompt the user. */
@@ -132,7 +132,7 @@ export function createPages(options: PagesOptions): Pages {
       if (dialler !== undefined && isToRepeat(dialler, address, statusCode, agent !== null))
         return answer(null, undefined, secure);
       if (agent !== null) hearKeys(dialler, address, response);
-      if (agent !== null && statusCode === 403) options.forbidden?.(address, path);
+      if (agent !== null && statusCode === 403) options.onForbidden?.(address, path);
       const machine = parseMachineId(String(response.headers[MACHINE_HEADER]));
       const complete = (body: Uint8Array | null, date?: UnixMs): void => {
         info = { status: statusCode ?? 0, ...(machine === null ? {} : { machine }) };
@@ -152,7 +152,7 @@ export function createPages(options: PagesOptions): Pages {
     });
     // This timeout covers the whole exchange. A socket timeout would restart with every byte received.
     const late = (): void => {
-      if (!answered) options.silent?.();
+      if (!answered) options.onTimeout?.();
       info = { timedOut: true };
       answer(null);
     };

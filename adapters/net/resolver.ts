@@ -14,7 +14,7 @@ const ANSWERS: ReadonlySet<unknown> = new Set(["ENOTFOUND", "ENODATA"]);
 
 export type NameServers = {
   /** Runs a query and returns its records, or an empty list if it fails. */
-  ask<T>(question: (resolver: Resolver) => Promise<readonly T[]>): Promise<readonly T[]>;
+  query<T>(question: (resolver: Resolver) => Promise<readonly T[]>): Promise<readonly T[]>;
   /** Returns a string that changes whenever the system's list of DNS servers changes. */
   version(): string;
 };
@@ -34,7 +34,7 @@ export function createNameServers(others?: () => readonly string[], file = SERVE
   }
 
   return {
-    async ask(question) {
+    async query(question) {
       let asked: Resolver | null = null;
       try {
         asked = current();

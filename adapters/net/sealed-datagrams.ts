@@ -16,7 +16,7 @@ const ADDRESSES_MAX = 10_000;
 
 export type SealedDatagrams = Datagrams & {
   /** Converts a received datagram to a kernel event. Returns null if there is nothing to report. */
-  heard(from: Address, bytes: Uint8Array): Event | null;
+  receive(from: Address, bytes: Uint8Array): Event | null;
 };
 
 export function createSealedDatagrams(keyring: Keyring, port: Datagrams): SealedDatagrams {
@@ -33,7 +33,7 @@ export function createSealedDatagrams(keyring: Keyring, port: Datagrams): Sealed
   }
 
   return {
-    heard(from, bytes) {
+    receive(from, bytes) {
       if (!isSealed(bytes)) return { kind: "datagram", from, bytes };
       const opened = sealer.open(bytes);
       if (opened === null) return unopened(from);

@@ -14,7 +14,7 @@ const WINDOW_MS = 1_000;
 
 export type StrangerLimit = {
   /** Counts a received datagram. */
-  heard(from: Address): void;
+  onDatagram(from: Address): void;
   close(): void;
 };
 
@@ -40,7 +40,7 @@ export function limitStrangers(socket: Socket, peers: () => ReadonlySet<Address>
   }
 
   return {
-    heard(from) {
+    onDatagram(from) {
       if (peers().has(from)) return;
       count += 1;
       if (count === 1) wait();

@@ -34,12 +34,12 @@ export type UdpOptions = {
   /** Returns the addresses that are exempt from rate limiting. If absent, nothing is rate-limited. */
   readonly peers?: (() => ReadonlySet<Address>) | undefined;
   /** True if IPv6 sockets do not receive IPv4. Defaults to the system's `bindv6only` setting. */
-  readonly isVersion6Alone?: boolean;
+  readonly isIPv6Only?: boolean;
 };
 
 /** Binds, or rejects with the operating system's error (EADDRINUSE, EACCES, ...). As with TCP, `::` includes IPv4. */
 export async function openUdp(options: UdpOptions): Promise<UdpPort> {
-  if (options.host !== "::" || !(options.isVersion6Alone ?? isVersion6Alone())) return openSocket(options);
+  if (options.host !== "::" || !(options.isIPv6Only ?? isVersion6Alone())) return openSocket(options);
   const six = await openSocket(options);
   const { port } = splitAddress(six.address);
   const four = await openSocket({ ...options, host: "0.0.0.0", port }).catch(async (error: unknown) => {
@@ -70,13 +70,13 @@ async function openSocket(options: UdpOptions): Promise<UdpPort> {
   const isVersion6 = isIPv6(options.host);
   const socket: Socket = createSocket({
     type: isVersion6 ? "udp6" : "udp4",
-    ipv6Only: isVersion6 && options.isVersion6Alone === true,
+    ipv6Only: isVersion6 && options.isIPv6Only === true,
   });
   let refused = 0;
   const strangers = options.peers === undefined ? null : limitStrangers(socket, options.peers);
   socket.on("message", (bytes, { address, port }) => {
     const from = formatAddress(address, port);
-    strangers?.heard(from);
+    strangers?.onDatagram(from);
     options.receive(from, plainBytes(bytes));
   });
   const bound = once(socket, "listening");

@@ -84,7 +84,7 @@ export type WebSocketLinks = Links & {
    * Returns how long to wait before closing connections. A 0.6.12 client crashes if it is disconnected right after the
    * handshake.
    */
-  youngMs(): number;
+  closeGraceMs(): number;
   closeAll(): void;
   count(): number;
 };
@@ -115,21 +115,21 @@ type Link = {
   /** Number of frames that are queued for sending. */
   unsent: number;
   /** Queued bytes that do not count towards the send queue limit (see `uncountedOf`). */
-  uncounted: number;
+  exemptBytes: number;
   readonly conn: ConnId;
   /** The remote host. Incoming IPv6 addresses are grouped by /64 prefix, since one machine may own the whole prefix. */
   readonly host: string;
-  heardAt: number;
+  lastSeenAt: number;
   /** Total bytes sent as of the last ping interval. */
-  taken: number;
+  sentBytes: number;
   /** Bytes received of the current, incomplete message, not counting pings and pongs. */
-  unended: number;
+  partialBytes: number;
   /** The shared memory budget that this connection's partial message is charged to. */
-  share: Share;
+  budget: Share;
   /**
    * A large message is expected until this time. Infinite for outgoing connections, on which messages are responses.
    */
-  longUntil: number;
+  expectLargeUntil: number;
   why: CloseReason;
 };
 
@@ -170,14 +170,14 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
     const now = performance.now();
     for (const link of links.values()) {
       if (link.socket.readyState !== WebSocket.OPEN) continue;
-      if (link.unended > UNENDED_BYTES && now - link.heardAt < PING_MS) events.arriving?.(link.conn);
+      if (link.partialBytes > UNENDED_BYTES && now - link.lastSeenAt < PING_MS) events.arriving?.(link.conn);
       // The delay is ours, so the peer does not count as silent.
-      if (inbox.has(link) && isReady(link)) link.heardAt = now;
+      if (inbox.has(link) && isReady(link)) link.lastSeenAt = now;
       const taken = link.raw === null ? 0 : takenOf(link.raw);
       // We have paused reading, but the peer is reading and so is alive.
-      if (link.socket.isPaused && taken > link.taken) link.heardAt = now;
-      link.taken = taken;
-      if (now - link.heardAt > SILENCE_MS) {
+      if (link.socket.isPaused && taken > link.sentBytes) link.lastSeenAt = now;
+      link.sentBytes = taken;
+      if (now - link.lastSeenAt > SILENCE_MS) {
         end(link, "silent");
       } else {
         link.socket.ping();
@@ -187,7 +187,7 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
   beat.unref();
 
   /** Returns true if the connection's send queue is within the given fraction of its limits. */
-  function isShort({ socket, unsent, uncounted }: Link, part: number): boolean {
+  function isShort({ socket, unsent, exemptBytes: uncounted }: Link, part: number): boolean {
     return socket.bufferedAmount - uncounted <= SEND_QUEUE_BYTES * part && unsent <= SEND_QUEUE_FRAMES * part;
   }
 
@@ -198,10 +198,10 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
 
   /** Queues requests under backpressure, because they take less memory than their responses would. */
   const inbox = createInbox<Link>({
-    look: ({ conn }, message) => events.frame(conn, plainBytes(message)),
+    process: ({ conn }, message) => events.frame(conn, plainBytes(message)),
     isReady,
-    emptied: readOn,
-    overflown: (link) => end(link, "broken"),
+    onEmpty: readOn,
+    onOverflow: (link) => end(link, "broken"),
   });
   function readOn(link: Link): void {
     const { socket } = link;
@@ -242,11 +242,11 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
   const short: Share = { bytes: 0, bytesMax: UNENDED_BYTES_MAX };
   const long: Share = { bytes: 0, bytesMax: INDEX_BYTES_MAX };
   function countUnended(link: Link, bytes: number): void {
-    const beyond = (): number => Math.max(0, link.unended - UNENDED_BYTES);
-    link.share.bytes -= beyond();
-    link.unended = Math.max(0, bytes);
-    link.share = link.longUntil > link.heardAt ? long : short;
-    link.share.bytes += beyond();
+    const beyond = (): number => Math.max(0, link.partialBytes - UNENDED_BYTES);
+    link.budget.bytes -= beyond();
+    link.partialBytes = Math.max(0, bytes);
+    link.budget = link.expectLargeUntil > link.lastSeenAt ? long : short;
+    link.budget.bytes += beyond();
   }
 
   /**
@@ -259,9 +259,9 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
     if (wire instanceof TLSSocket) gatherRecords(wire);
     // Count the bytes before `ws` parses them, so that a message which they complete resets the counter.
     wire.prependListener("data", (bytes: Buffer) => {
-      link.heardAt = performance.now();
-      countUnended(link, link.unended + bytes.length);
-      if (link.share.bytes <= link.share.bytesMax) return;
+      link.lastSeenAt = performance.now();
+      countUnended(link, link.partialBytes + bytes.length);
+      if (link.budget.bytes <= link.budget.bytesMax) return;
       countUnended(link, 0); // Release the budget now: `close` comes later, and others must not be dropped meanwhile.
       end(link, "broken");
     });
@@ -279,18 +279,18 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
       raw: null,
       corked: false,
       unsent: 0,
-      uncounted: 0,
+      exemptBytes: 0,
       conn,
       host,
-      heardAt: performance.now(),
-      taken: 0,
-      unended: 0,
-      share: short,
-      longUntil,
+      lastSeenAt: performance.now(),
+      sentBytes: 0,
+      partialBytes: 0,
+      budget: short,
+      expectLargeUntil: longUntil,
       why,
     };
     links.set(conn, link);
-    const control = (data: Buffer) => countUnended(link, link.unended - data.length - CONTROL_HEAD_BYTES);
+    const control = (data: Buffer) => countUnended(link, link.partialBytes - data.length - CONTROL_HEAD_BYTES);
     socket.on("ping", control);
     socket.on("ping", createPonger(socket));
     socket.on("pong", control);
@@ -325,7 +325,7 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
       return session;
     };
     const session = tls && dialler !== undefined ? () => open(dialler) : null;
-    const socket = dialSocket({ address, localAddress, offer: own, answer: () => offer, session });
+    const socket = dialSocket({ address, localAddress, offer: own, remoteOffer: () => offer, session });
     if (socket === null) {
       setImmediate(() => events.closed(conn, "refused"));
       return;
@@ -352,7 +352,7 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
       clearTimeout(deadline);
       if (wire !== null) listen(link, wire);
       link.why = "closed";
-      link.heardAt = performance.now();
+      link.lastSeenAt = performance.now();
       events.open(conn, address, "dialled", offer, proved);
     });
   }
@@ -365,16 +365,16 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
       const link = links.get(conn);
       if (link === undefined || link.socket.readyState !== WebSocket.OPEN) return;
       const { socket } = link;
-      if (asksIndex === true) link.longUntil = Math.max(link.longUntil, performance.now() + INDEX_MS);
+      if (asksIndex === true) link.expectLargeUntil = Math.max(link.expectLargeUntil, performance.now() + INDEX_MS);
       cork(link);
       const uncounted = uncountedOf(bytes.length);
       link.unsent += 1;
-      link.uncounted += uncounted;
+      link.exemptBytes += uncounted;
       socket.send(bytes, { binary: true, compress: false, fin: true }, (failure) => {
         link.unsent -= 1;
-        link.uncounted -= uncounted;
+        link.exemptBytes -= uncounted;
         readOn(link);
-        inbox.goOn();
+        inbox.resume();
         if (failure === undefined || failure === null) sent?.();
       });
       if (!socket.isPaused && !isShort(link, 1)) socket.pause();
@@ -387,13 +387,13 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
     upgrade(request, socket, head, heard, proof = null) {
       if (socket.destroyed) return;
       const foreign = refuseUpgrade(request);
-      const guest = foreign === null ? admission.enter(plainHost(request.socket.remoteAddress ?? "")) : null;
+      const guest = foreign === null ? admission.acquire(plainHost(request.socket.remoteAddress ?? "")) : null;
       if (guest === null) {
         const refusal = foreign ?? "503 Service Unavailable";
         endWith(socket, `HTTP/1.1 ${refusal}\r\nConnection: close\r\nContent-Length: 0\r\n\r\n`);
         return;
       }
-      socket.once("close", () => guest.leave());
+      socket.once("close", () => guest.release());
       if (proof !== null) proofs.set(request, proof);
       acceptor.handleUpgrade(request, socket, head, (upgraded) => {
         accepted += 1;
@@ -401,17 +401,17 @@ export function createWebSocketLinks(options: LinkOptions): WebSocketLinks {
         const { remoteAddress = "0.0.0.0", remotePort = 0 } = request.socket;
         const link = take({ conn, host: networkOf(plainHost(remoteAddress)) }, upgraded, "closed", 0);
         listen(link, socket);
-        guest.idle(() => end(link, "broken"));
+        guest.markIdle(() => end(link, "broken"));
         upgraded.once("message", () => {
-          guest.busy();
+          guest.markBusy();
           heard();
         });
         const offer = offerIn(request);
-        if (offer === undefined) plainAt = link.heardAt;
+        if (offer === undefined) plainAt = link.lastSeenAt;
         events.open(conn, formatAddress(remoteAddress, remotePort), "accepted", offer, proof);
       });
     },
-    youngMs: () => Math.max(0, plainAt + YOUNG_MS - performance.now()),
+    closeGraceMs: () => Math.max(0, plainAt + YOUNG_MS - performance.now()),
     closeAll() {
       clearInterval(beat);
       for (const link of links.values()) end(link, "asked");

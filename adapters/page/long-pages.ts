@@ -17,7 +17,7 @@ export type LongPages = {
   get(address: string, target: string): unknown;
 };
 
-type Cached = { text: string | null; at: number; isAsked: boolean; timer: NodeJS.Timeout | null };
+type Cached = { text: string | null; at: number; isInFlight: boolean; timer: NodeJS.Timeout | null };
 
 export function createLongPages(options: {
   readonly pages: Pages;
@@ -28,12 +28,12 @@ export function createLongPages(options: {
   const later = { later: true };
 
   function ask(key: string, address: string, target: string): void {
-    const page: Cached = { text: null, at: 0, isAsked: true, timer: null };
+    const page: Cached = { text: null, at: 0, isInFlight: true, timer: null };
     cached.set(key, page);
     options.pages.get(address as Address, target, (body) => {
       page.text = body === null ? null : Buffer.from(body).toString();
       page.at = options.mono();
-      page.isAsked = false;
+      page.isInFlight = false;
       page.timer = setTimeout(() => cached.delete(key), CACHED_MS).unref();
     });
   }
@@ -43,7 +43,7 @@ export function createLongPages(options: {
       if (!options.isListed(address)) return null;
       const key = `${address} ${target}`;
       const page = cached.get(key);
-      if (page?.isAsked === true) return later;
+      if (page?.isInFlight === true) return later;
       if (page !== undefined && options.mono() - page.at < FRESH_MS)
         return page.text === null ? null : valueOf(page.text);
       // The cache is full. Its entries expire on their own.

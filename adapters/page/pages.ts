@@ -80,7 +80,7 @@ export function createPeoplePages(options: PeoplePagesOptions): PeoplePages {
           const after = numberOf(asked.get("after"));
           const self = own(paths);
           const wanted = [...sees, ...silentOf(self)];
-          const others = relay.answer({ viewer: viewer.slice(0, 32), epoch, after, sees: wanted, paths });
+          const others = relay.respond({ viewer: viewer.slice(0, 32), epoch, after, sees: wanted, paths });
           return { ...others, self };
         }
         default:

@@ -76,16 +76,16 @@ type Asked = {
   /** The last response as JSON, or null before the first one. */
   text: string | null;
   /** Time of the last response, by this server's clock. */
-  heard: number | null;
-  askedAt: number;
+  lastResponseAt: number | null;
+  polledAt: number;
   /** The query string of the last request, which lists the requested paths. */
   query: string;
-  isAsked: boolean;
+  isInFlight: boolean;
   failures: number;
   /** The incarnation ID in the peer's last response. It changes when the peer restarts. */
   run: string | null;
   /** True if the next request should use `/status/`. Set after a failure, since other releases have no `/overview/`. */
-  asksStatus: boolean;
+  useStatusPage: boolean;
   /** Value of the change counter when this peer's state or response last changed. */
   changed: number;
 };
@@ -111,7 +111,7 @@ export type Relay = {
   replace(peers: readonly { readonly address: Address; readonly name: string }[]): void;
   isListed(address: string): boolean;
   /** Responds at once from cached data, and schedules a refresh of stale entries. */
-  answer(question: Question): Readonly<Record<string, unknown>>;
+  respond(question: Question): Readonly<Record<string, unknown>>;
   close(): void;
 };
 
@@ -164,7 +164,7 @@ export function createRelay({ pages, wall, mono, run, lastHeard }: RelayOptions)
   function outdated(query: string, now: number): Asked | null {
     if (query === "" || now - spareFrom < SPARE_MS) return null;
     for (const each of servers.values())
-      if (each.state === "answers" && each.failures === 0 && !each.isAsked && each.query !== query)
+      if (each.state === "answers" && each.failures === 0 && !each.isInFlight && each.query !== query)
         return each;
     return null;
   }
@@ -176,7 +176,7 @@ export function createRelay({ pages, wall, mono, run, lastHeard }: RelayOptions)
     return isNew || outdated(wantedPaths(), now) !== null;
   }
 
-  function heardOf({ address, heard }: Asked): number | null {
+  function heardOf({ address, lastResponseAt: heard }: Asked): number | null {
     const times = [heard, lastHeard(address)].filter((time) => time !== null);
     return times.length === 0 ? null : Math.max(...times);
   }
@@ -186,8 +186,8 @@ export function createRelay({ pages, wall, mono, run, lastHeard }: RelayOptions)
     let most = 0;
     const seen = new Set([...viewers.values()].flatMap(({ sees }) => [...sees]));
     for (const each of servers.values()) {
-      const age = now - each.askedAt;
-      if (each.isAsked || each.state === "self" || age < AGAIN_MS) continue;
+      const age = now - each.polledAt;
+      if (each.isInFlight || each.state === "self" || age < AGAIN_MS) continue;
       const urgency = age * (seen.has(each.address) ? UNSEEN_FACTOR : 1);
       if (urgency <= most) continue;
       most = urgency;
@@ -197,14 +197,14 @@ export function createRelay({ pages, wall, mono, run, lastHeard }: RelayOptions)
   }
 
   function ask(server: Asked, query: string, now: number): void {
-    server.askedAt = now;
+    server.polledAt = now;
     server.query = query;
-    server.isAsked = true;
+    server.isInFlight = true;
     asking += 1;
-    const { asksStatus } = server;
+    const { useStatusPage: asksStatus } = server;
     pages.get(server.address, asksStatus ? "/status/" : `/overview/${query}`, (body) => {
       asking -= 1;
-      server.isAsked = false;
+      server.isInFlight = false;
       const answer = body === null ? null : answerOf(body);
       if (answer === null) failed(server);
       else came(server, answer, asksStatus);
@@ -213,7 +213,7 @@ export function createRelay({ pages, wall, mono, run, lastHeard }: RelayOptions)
 
   function failed(server: Asked): void {
     server.failures += 1;
-    server.asksStatus = !server.asksStatus;
+    server.useStatusPage = !server.useStatusPage;
     if (server.failures >= FAILURES_MAX) change(server, "silent", server.text);
   }
 
@@ -221,8 +221,8 @@ export function createRelay({ pages, wall, mono, run, lastHeard }: RelayOptions)
     // If a peer that has not restarted was merely busy, keep its last overview, which has more detail than `/status/`.
     const isLess = isStatus && answer.run !== null && answer.run === server.run;
     server.failures = 0;
-    server.asksStatus = false;
-    server.heard = wall();
+    server.useStatusPage = false;
+    server.lastResponseAt = wall();
     server.run = answer.run;
     change(server, answer.run === run ? "self" : "answers", isLess ? server.text : answer.text);
   }
@@ -276,7 +276,7 @@ export function createRelay({ pages, wall, mono, run, lastHeard }: RelayOptions)
       );
     },
     isListed: (address) => servers.has(address),
-    answer(question) {
+    respond(question) {
       const again = follow(question);
       const epoch = `${run}.${lists}`;
       const after = question.epoch === epoch ? question.after : -1;
@@ -314,8 +314,8 @@ export function createRelay({ pages, wall, mono, run, lastHeard }: RelayOptions)
 }
 
 function newServer(address: Address): Asked {
-  const nothing = { text: null, query: "", heard: null, run: null, isAsked: false, failures: 0, changed: 0 };
-  return { address, name: address, state: "unasked", askedAt: -UNASKED_MS, asksStatus: false, ...nothing };
+  const nothing = { text: null, query: "", lastResponseAt: null, run: null, isInFlight: false, failures: 0, changed: 0 };
+  return { address, name: address, state: "unasked", polledAt: -UNASKED_MS, useStatusPage: false, ...nothing };
 }
 
 type Answer = { readonly run: string | null; readonly text: string };

@@ -21,7 +21,7 @@ const AGAIN_MS = 600_000; // Retry delay after a snapshot was too large.
 const SOON_MS = 10_000; // Retry delay after an event was too large.
 
 /** A batch of recorded items. It is compressed in the background. */
-export type Part = { bytes: Uint8Array; isPacked: boolean };
+export type Part = { bytes: Uint8Array; isCompressed: boolean };
 /** A snapshot and the events up to the next snapshot. */
 type Segment = { readonly parts: Part[]; readonly indexes: Map<string, PackedIndex> };
 
@@ -38,7 +38,7 @@ export type Recorder = {
   /** Writes all buffered items to the sink. */
   flush(): void;
   /** Returns the reason why the recording cannot be replayed, or null if it can. */
-  trouble(): string | null;
+  failure(): string | null;
 };
 
 export type RecorderOptions = {
@@ -66,13 +66,13 @@ export function createRecorder({ machine, node, sink }: RecorderOptions): Record
   /** Moves the buffered items into a new part, and compresses it. */
   function cut(): void {
     if (writer.size() === 0) return;
-    const part: Part = { bytes: writer.take(), isPacked: false };
+    const part: Part = { bytes: writer.take(), isCompressed: false };
     segments.at(-1)?.parts.push(part);
     if (sink !== null) return sinkPart(sink, part);
     deflateRaw(part.bytes, LEVEL, (error, bytes) => {
-      if (error !== null || part.isPacked) return;
+      if (error !== null || part.isCompressed) return;
       part.bytes = bytes;
-      part.isPacked = true;
+      part.isCompressed = true;
     });
   }
 
@@ -80,7 +80,7 @@ export function createRecorder({ machine, node, sink }: RecorderOptions): Record
     for (const index of unsunk.splice(0)) writer.index(index);
     if (writer.size() > 0) into.part(packed(writer.take()));
     part.bytes = packed(part.bytes);
-    part.isPacked = true;
+    part.isCompressed = true;
     into.part(part.bytes);
   }
 
@@ -156,9 +156,9 @@ export function createRecorder({ machine, node, sink }: RecorderOptions): Record
       for (const index of indexes.values()) writer.index(index);
       const all = segments.flatMap(({ parts }) => parts);
       const front = packed(writer.take());
-      return [front, ...all.map((part) => (part.isPacked ? part.bytes : packed(part.bytes))), ...rest];
+      return [front, ...all.map((part) => (part.isCompressed ? part.bytes : packed(part.bytes))), ...rest];
     },
     flush: cut,
-    trouble: () => trouble,
+    failure: () => trouble,
   };
 }

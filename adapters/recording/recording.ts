@@ -14,7 +14,7 @@ export type RecordingOptions = {
   readonly machine: Machine;
   readonly node: NodeState;
   /** The directory that holds the newest recordings. */
-  readonly folder: string;
+  readonly directory: string;
   /** The file for a continuous recording (`--record`), or null for none. */
   readonly file: string | null;
   readonly version: string;
@@ -30,7 +30,7 @@ export type Recording = {
   readonly save: () => void;
 };
 
-export function openRecording({ machine, node, folder, file, version, log }: RecordingOptions): Recording {
+export function openRecording({ machine, node, directory: folder, file, version, log }: RecordingOptions): Recording {
   const about = (why: About["why"]): About => ({
     version,
     node: process.version,
@@ -51,7 +51,7 @@ export function openRecording({ machine, node, folder, file, version, log }: Rec
   function write(why: "crashed" | "signal", ended: Ended | null): string | null {
     try {
       const parts = recorder.parts(ended);
-      const trouble = recorder.trouble();
+      const trouble = recorder.failure();
       const head = {
         ...about(why),
         ...(ended === null ? {} : { failure: failureOf(ended) }),

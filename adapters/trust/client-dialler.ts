@@ -46,19 +46,19 @@ export type ClientTrust = {
   /** Loads the user's keys. If `mayAsk` is false, keys that need a passphrase are skipped. */
   readonly keys: (mayAsk: boolean) => Promise<readonly SigningKey[]>;
   /** Receives each kind of notice at most once per host. */
-  readonly tell: (news: TrustNews) => void;
+  readonly notify: (news: TrustNews) => void;
   /**
    * Called on each attempt, with the reason why a running server cannot be used. Null if it can be used or did not
    * respond.
    */
-  readonly tried?: (address: Address, refused: Refused | null) => void;
+  readonly onAttempt?: (address: Address, refused: Refused | null) => void;
   readonly warn?: (warning: AgentWarning) => void;
   /** Called on a fatal key error: an SSH agent refuses to sign, or a key cannot be read. */
   readonly failed: (error: unknown) => void;
 };
 
 export function createClientDialler(trust: ClientTrust): Dialler {
-  const { known, named, hostOf, tried = () => {}, warn = () => {} } = trust;
+  const { known, named, hostOf, onAttempt: tried = () => {}, warn = () => {} } = trust;
   const prover = createSessionProver(warn, trust.failed);
   const met = new Set<KeyId>();
   const shown = new Map<Address, KeyId>();
@@ -71,7 +71,7 @@ export function createClientDialler(trust: ClientTrust): Dialler {
 
   function tell(news: TrustNews): void {
     const about = `${news.kind} ${news.host}`;
-    if (!told.has(about)) trust.tell(news);
+    if (!told.has(about)) trust.notify(news);
     told.add(about);
   }
 
@@ -102,7 +102,7 @@ export function createClientDialler(trust: ClientTrust): Dialler {
     });
     const { socket, server: key } = connected;
     const believed =
-      expected?.[0] === "named" ? known.withLater(expected[1]) : known.withOthers(expected?.[1] ?? []);
+      expected?.[0] === "named" ? known.withSuccessors(expected[1]) : known.withSameCluster(expected?.[1] ?? []);
     if (expected !== null && !believed.has(key)) {
       socket.destroy();
       if (next !== undefined) return connect(address, localAddress, turn + 1);
@@ -114,7 +114,7 @@ export function createClientDialler(trust: ClientTrust): Dialler {
     met.add(key);
     shown.set(address, key);
     if (known.keysOf(host) === null) {
-      const why = known.keep(host, [key]);
+      const why = known.save(host, [key]);
       if (isNew) tell({ kind: "new_cluster", host, key, why });
     }
     return connected;
@@ -155,10 +155,10 @@ export function createClientDialler(trust: ClientTrust): Dialler {
       tried(address, null);
       const host = hostOf(address);
       // Use only lines that match the presented key, since the host's other lines may belong to other clusters.
-      const own = known.withOthers([shown.get(address) ?? []].flat());
+      const own = known.withSameCluster([shown.get(address) ?? []].flat());
       const fitting = known.linesOf(host).filter((line) => line.some((key) => own.has(key)));
       const before = [...new Set(fitting.flat())];
-      const cluster = known.withOthers(before);
+      const cluster = known.withSameCluster(before);
       // Ignore keys of other known clusters, because accepting one would merge the two clusters.
       const keys = (parseFingerprints(fingerprints) ?? []).filter(
         (key) => cluster.has(key) || !(known.has(key) || known.isReplaced(key)),
@@ -166,7 +166,7 @@ export function createClientDialler(trust: ClientTrust): Dialler {
       // Update the saved keys only for a trusted server. Keys that it no longer accepts are forgotten.
       const isBelieved = keys.some((key) => cluster.has(key) && met.has(key));
       const isSame = keys.length === before.length && keys.every((key) => before.includes(key));
-      if (isBelieved && !isSame) known.keep(host, keys, before);
+      if (isBelieved && !isSame) known.save(host, keys, before);
     },
     async open(address, localAddress) {
       const isWanted = wantProof.has(address);

@@ -69,7 +69,7 @@ export function parseClusterKeys(file: string, bytes: Uint8Array): ClusterKeys {
           line: index + 1,
           col: whole.search(/\S/) + 1,
           what,
-          mend,
+          remedy: mend,
         },
       );
       continue;

@@ -14,9 +14,9 @@ const EARLY_MS = 3_600_000;
 
 export type KeptCertificate = {
   /** Returns the certificate for a key. The same object is returned until it is renewed. */
-  of(key: ClusterKey): Promise<Certificate>;
+  certificateFor(key: ClusterKey): Promise<Certificate>;
   /** Returns the PEM of the most recently returned certificate. */
-  shown(): string | null;
+  currentPem(): string | null;
 };
 
 type Dated = {
@@ -49,14 +49,14 @@ export function keepCertificate(db: string | null, wall: () => number): KeptCert
   }
 
   return {
-    async of(key) {
+    async certificateFor(key) {
       const next = last.then((before) => renewed(before, key));
       last = next;
       const { certificate } = await next;
       shown = certificate.chain;
       return certificate;
     },
-    shown: () => shown,
+    currentPem: () => shown,
   };
 }
 

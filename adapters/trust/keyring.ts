@@ -28,7 +28,7 @@ export type Keyring = {
   now(): Trusted;
   replace(next: Trusted): void;
   /** Registers a listener that is called after each change. */
-  changed(listener: () => void): void;
+  onChange(listener: () => void): void;
 };
 
 export function createKeyring(first: Trusted = TRUSTS_ALL): Keyring {
@@ -40,6 +40,6 @@ export function createKeyring(first: Trusted = TRUSTS_ALL): Keyring {
       trusted = next;
       for (const listener of listeners) listener();
     },
-    changed: (listener) => void listeners.push(listener),
+    onChange: (listener) => void listeners.push(listener),
   };
 }

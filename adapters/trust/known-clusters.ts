@@ -34,12 +34,12 @@ export type KnownClusters = {
   /** Returns true if any known host has this key. */
   has(key: KeyId): boolean;
   /** Returns the given keys and all other keys of the same clusters. */
-  withOthers(keys: Iterable<KeyId>): ReadonlySet<KeyId>;
+  withSameCluster(keys: Iterable<KeyId>): ReadonlySet<KeyId>;
   /**
    * Returns the given keys and their successors, so that a script with a pinned key follows a rotation but never goes
    * back.
    */
-  withLater(keys: Iterable<KeyId>): ReadonlySet<KeyId>;
+  withSuccessors(keys: Iterable<KeyId>): ReadonlySet<KeyId>;
   isReplaced(key: KeyId): boolean;
   /**
    * Saves a host's keys, replacing the keys in `before`. Other hosts that have one of the old keys belong to the same
@@ -47,7 +47,7 @@ export type KnownClusters = {
    *
    * @returns the reason why the file could not be written, or null
    */
-  keep(host: string, keys: readonly KeyId[], before?: readonly KeyId[]): string | null;
+  save(host: string, keys: readonly KeyId[], before?: readonly KeyId[]): string | null;
 };
 
 type Environment = Readonly<Record<string, string | undefined>>;
@@ -93,7 +93,7 @@ export function readKnownClusters(file: string | null): KnownClusters {
       return found.length === 0 ? null : found.flat();
     },
     has: (key) => all().some((line) => line.includes(key)),
-    withOthers(keys) {
+    withSameCluster(keys) {
       const found = new Set(keys);
       for (let before = -1; before < found.size; ) {
         before = found.size;
@@ -102,7 +102,7 @@ export function readKnownClusters(file: string | null): KnownClusters {
       }
       return found;
     },
-    withLater(keys) {
+    withSuccessors(keys) {
       const found = new Set(keys);
       for (const key of found)
         for (const line of [...all(), ...replaced()])
@@ -110,7 +110,7 @@ export function readKnownClusters(file: string | null): KnownClusters {
       return found;
     },
     isReplaced: (key) => replaced().some(([old]) => old === key),
-    keep(host, accepted, before = []) {
+    save(host, accepted, before = []) {
       const keys = [...new Set([...before.filter((key) => accepted.includes(key)), ...accepted])];
       // Only keys older than the server's first key are retired. A server that is missing a later key is merely behind.
       const [next] = keys;
@@ -147,7 +147,7 @@ type Line = {
   readonly hosts: readonly (Host & { readonly word: string })[];
   readonly keys: readonly KeyId[];
   /** True if the line has a fingerprint but does not start with valid hosts. */
-  readonly isUnclear: boolean;
+  readonly isMalformed: boolean;
 };
 type Lines = {
   readonly lines: readonly Line[];
@@ -163,10 +163,10 @@ function readLines(file: string | null): Lines {
   const foreign = foreignEncoding(file, found.bytes);
   if (foreign !== null) return { lines: [], unreadable: foreign.what, problem: foreign };
   const lines = linesOf(found.bytes.toString("utf8")).map(parseLine);
-  const at = lines.findIndex(({ isUnclear }) => isUnclear);
+  const at = lines.findIndex(({ isMalformed: isUnclear }) => isUnclear);
   const what = `invalid host in this line: ${shown(lines[at]?.text ?? "")}`;
   const mend = "use HOST:PORT, a space and the fingerprint, or remove the line";
-  const problem = at < 0 ? null : { file, line: at + 1, col: 1, what, mend };
+  const problem = at < 0 ? null : { file, line: at + 1, col: 1, what, remedy: mend };
   return { lines: lines.filter(({ text }) => text !== ""), unreadable: null, problem };
 }
 
@@ -184,7 +184,7 @@ function parseLine(text: string): Line {
     return host === null ? [] : [{ ...host, word }];
   });
   const keys = words.filter((word) => FINGERPRINT.test(word)) as KeyId[];
-  return { text, hosts, keys, isUnclear: end === 0 || hosts.length < end };
+  return { text, hosts, keys, isMalformed: end === 0 || hosts.length < end };
 }
 
 function parseHost(word: string): Host | null {
@@ -204,7 +204,7 @@ function isShared({ hosts }: Line): boolean {
 }
 
 /** Formats a line with new keys. If the keys are unchanged, the original text is preserved. */
-function withKeys({ text, hosts, keys: before, isUnclear }: Line, keys: readonly KeyId[]): string {
+function withKeys({ text, hosts, keys: before, isMalformed: isUnclear }: Line, keys: readonly KeyId[]): string {
   if (isUnclear || (keys.length === before.length && keys.every((key) => before.includes(key)))) return text;
   return [hosts.map(({ word }) => word).join(","), ...keys, ...(/#.*/s.exec(text) ?? [])].join(" ");
 }

@@ -9,7 +9,7 @@ export type SessionWatch = (session: Duplex, counts: Counts) => void;
 
 export function createSessionWatch(keyring: Keyring): SessionWatch {
   const sessions = new Map<Duplex, Counts>();
-  keyring.changed(() => {
+  keyring.onChange(() => {
     for (const [session, counts] of sessions) if (!counts(keyring.now())) session.destroy();
   });
   return (session, counts) => {

@@ -31,14 +31,14 @@ export function createTlsServer(
     const trusted = keyring.now();
     const [key] = trusted.keys;
     if (key === undefined) return null;
-    const first = await kept.of(key);
+    const first = await kept.certificateFor(key);
     if (last?.trusted !== trusted || last.first !== first)
       last = { trusted, first, server: serverOf(trusted, first, opened) };
     return await last.server;
   }
 
   void current();
-  keyring.changed(() => void current());
+  keyring.onChange(() => void current());
   return {
     async accept(raw) {
       const made = await current();

@@ -48,7 +48,7 @@ export function trustedKeysFile(environment: Parameters<typeof knownClustersFile
 export function readTrustedKeys(file: string | null, scope: Scope, known: () => KnownClusters): Trusted {
   const read = file === null ? null : readTextFile(file);
   if (file === null || read === null || read.kind === "missing") return NONE;
-  if (read.kind === "wrong") return { ...NONE, problems: [wholeFile(file, read.what, read.mend)] };
+  if (read.kind === "wrong") return { ...NONE, problems: [wholeFile(file, read.what, read.remedy)] };
   const foreign = foreignEncoding(file, read.bytes);
   if (foreign !== null) return { ...NONE, problems: [foreign] };
   const isOurs = isOfCluster(scope, known());
@@ -65,7 +65,7 @@ export function readTrustedKeys(file: string | null, scope: Scope, known: () => 
     }
     const blank = strangeBlank(file, at + 1, 0, textOf(line));
     problems.push(
-      fenceProblem(file, at + 1, line) ?? blank ?? { file, line: at + 1, col: 1, what: head, mend: FORM },
+      fenceProblem(file, at + 1, line) ?? blank ?? { file, line: at + 1, col: 1, what: head, remedy: FORM },
     );
     return "";
   });
@@ -114,7 +114,7 @@ function hostsOf({ entryPoints }: Scope): readonly Host[] {
 function isOfCluster(scope: Scope, known: KnownClusters): (host: Host) => boolean {
   const named = hostsOf(scope);
   const keysOf = (host: Host) => known.keysOf(printHost(host, scope.port)) ?? [];
-  const cluster = known.withOthers(named.flatMap(keysOf));
+  const cluster = known.withSameCluster(named.flatMap(keysOf));
   const fits = (host: Host, { name, port }: Host): boolean =>
     (host.port === null || host.port === (port ?? scope.port)) && matches(host.name, name);
   return (host) =>
@@ -157,7 +157,7 @@ export function addTrustedKey(
 ): string | null {
   if (file === null) return "there is no home directory";
   const read = readTextFile(file);
-  if (read.kind === "wrong") return printProblem(wholeFile(file, read.what, read.mend));
+  if (read.kind === "wrong") return printProblem(wholeFile(file, read.what, read.remedy));
   const bytes = read.kind === "read" ? read.bytes : Buffer.alloc(0);
   const foreign = foreignEncoding(file, bytes);
   if (foreign !== null) return printProblem(foreign);

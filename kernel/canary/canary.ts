@@ -37,16 +37,16 @@ export function lookAtCanaries(node: NodeState): void {
   if (running.size === 0) return;
   for (const [key, canary] of running) {
     const { path, version, plan } = canary;
-    const { committed, promised } = getEntry(node.catalog, path);
+    const { committed, pending: promised } = getEntry(node.catalog, path);
     const isHere = committed?.image === version.image && committed.timestamp === version.timestamp;
     const isComing = promised?.image === version.image && promised.timestamp === version.timestamp;
-    const isStoring = [...node.publish.storing.values()].some(
+    const isStoring = [...node.admission.storing.values()].some(
       (each) => each.kind === "promised" && each.promised.image === version.image,
     );
     if (isHere) judgeOwn(node, canary);
     if (canary.failed !== null) takeBack(node, canary);
     if (canary.failed !== null && plan.retreat === null && !isHere) leave(node, canary, canary.failed);
-    if (canary.isNews) tell(node, canary);
+    if (canary.hasUpdate) tell(node, canary);
     const isOver = isHere && plan.steps.flat().every((machine) => canary.done.has(machine));
     if ((isOver && forgetPlan(node, path)) || (!isHere && !isComing && !isStoring)) running.delete(key);
   }
@@ -57,10 +57,10 @@ export function lookAtCanaries(node: NodeState): void {
  * steps again. Returns false while other work is in progress at the path.
  */
 function forgetPlan(node: NodeState, path: VPath): boolean {
-  const { committed, promised, work } = getEntry(node.catalog, path);
+  const { committed, pending: promised, work } = getEntry(node.catalog, path);
   const directory = directoryAt(node.config, path);
   if (committed === null || promised !== null || work !== "none" || directory === undefined) return false;
-  if (node.publish.turns.has(path) || isOwing(node, path, committed.image)) return false;
+  if (node.admission.queues.has(path) || isOwing(node, path, committed.image)) return false;
   const place = { path, root: directory.root };
   const state = stateOf(committed);
   disk(node, { kind: "plan_over" }, { kind: "put_state", place, state, supersedes: null });
@@ -81,9 +81,9 @@ function judgeOwn(node: NodeState, canary: Canary): void {
  * Submits the pre-signed rollback. It has a slightly later timestamp, so it wins on every server like any newer upload.
  */
 function takeBack(node: NodeState, canary: Canary): void {
-  const { path, plan, retreatAt } = canary;
+  const { path, plan, rollbackAt: retreatAt } = canary;
   if (plan.retreat === null || (retreatAt !== null && node.now.mono - retreatAt < RETREAT_MS)) return;
-  canary.retreatAt = node.now.mono;
+  canary.rollbackAt = node.now.mono;
   const [peer] = peersOf(node.gossip.view);
   if (peer === undefined) return;
   const origin = { kind: "peer", address: peer.address, listing: OF_FOLLOWER } as const;
@@ -96,7 +96,7 @@ function leave(node: NodeState, canary: Canary, machine: MachineId): void {
   if (endedBy(node, path, version) === null) tell(node, canary);
   canaryEnded(node, path, version, machine);
   const download = node.downloads.running.get(path);
-  if (download?.promised.image !== version.image || download.promised.timestamp !== version.timestamp) return;
+  if (download?.pending.image !== version.image || download.pending.timestamp !== version.timestamp) return;
   happened(node, { kind: "given_up", download, reason: CANARY_FAILED });
 }
 
@@ -110,11 +110,11 @@ export function tellCanaries(node: NodeState): void {
 }
 
 function tell(node: NodeState, canary: Canary): void {
-  canary.isNews = false;
+  canary.hasUpdate = false;
   const { view } = node.gossip;
   const speaks = (peer: Peer): boolean => speaksFeature(peer, "canary");
-  for (const peer of sampleOf(node.life.prng, peersOf(view), node.config.limits.gossipFanout, speaks))
-    sendTo(view, peer, messageOf(canary), node.out);
+  for (const peer of sampleOf(node.runtime.prng, peersOf(view), node.config.limits.gossipFanout, speaks))
+    sendTo(view, peer, messageOf(canary), node.effects);
 }
 
 function messageOf({ path, version, plan, done, failed }: Canary): Told {
@@ -133,7 +133,7 @@ export function canaryHeard(node: NodeState, peer: Peer, message: Told): void {
   const trouble = canary?.failed ?? endedBy(node, path, { image, timestamp });
   if (trouble !== null && failed === null && !over) {
     const done = canary === null ? new Uint8Array() : messageOf(canary).done;
-    sendTo(node.gossip.view, peer, { ...message, done, failed: trouble }, node.out);
+    sendTo(node.gossip.view, peer, { ...message, done, failed: trouble }, node.effects);
   }
   if (canary === null) {
     // This server drops a plan only after the release has completed. The peer may have been offline since then.
@@ -144,7 +144,7 @@ export function canaryHeard(node: NodeState, peer: Peer, message: Told): void {
         node.gossip.view,
         peer,
         { ...message, done: new Uint8Array(), over: true, failed: null },
-        node.out,
+        node.effects,
       );
     return;
   }

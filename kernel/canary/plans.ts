@@ -55,12 +55,12 @@ export function offeredPlan({ canary }: NodeState, path: VPath, version: Rank): 
 }
 
 /** Starts tracking a canary release. From now on the version is held until the earlier steps have succeeded. */
-export function beginCanary({ canary, life }: NodeState, path: VPath, version: Rank, plan: CanaryPlan): void {
+export function beginCanary({ canary, runtime: life }: NodeState, path: VPath, version: Rank, plan: CanaryPlan): void {
   const key = keyOfVersion(path, version);
   canary.offered.delete(key);
   if (canary.running.has(key)) return;
   const { image, timestamp } = version;
-  const none = { done: new Set<MachineId>(), failed: null, retreatAt: null, isNews: true };
+  const none = { done: new Set<MachineId>(), failed: null, rollbackAt: null, hasUpdate: true };
   const since = life.clock.mono;
   canary.running.set(key, { path, version: { image, timestamp }, plan, since, ...none });
 }
@@ -98,7 +98,7 @@ export function canaryOver(canary: Canary | null): void {
 export function canaryDone(canary: Canary, machine: MachineId): void {
   if (canary.done.has(machine)) return;
   canary.done.add(machine);
-  canary.isNews = true;
+  canary.hasUpdate = true;
 }
 
 /**
@@ -133,7 +133,7 @@ export function canariesIn({ canary, catalog }: NodeState, base: VPath): Canarie
   for (const { path, version, plan } of canary.running.values()) {
     if (parentOf(path) !== base) continue;
     const entry = entries?.get(nameOf(path));
-    const head = entry?.promised ?? entry?.committed ?? null;
+    const head = entry?.pending ?? entry?.committed ?? null;
     if (head !== null && head.image === version.image && head.timestamp === version.timestamp)
       found.set(nameOf(path), plan);
   }
@@ -144,7 +144,7 @@ export function canariesIn({ canary, catalog }: NodeState, base: VPath): Canarie
 export function canaryFailed(node: NodeState, canary: Canary, machine: MachineId): void {
   if (canary.failed !== null || canary.done.has(machine)) return;
   canary.failed = machine;
-  canary.isNews = true;
+  canary.hasUpdate = true;
   trace(node, "canary_failed", { path: canary.path, image: canary.version.image, machine });
 }
 

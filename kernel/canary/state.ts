@@ -26,9 +26,9 @@ export type Canary = {
   /** The first server on which the release failed, or null. */
   failed: MachineId | null;
   /** When the pre-signed rollback was last submitted. */
-  retreatAt: MonoMs | null;
+  rollbackAt: MonoMs | null;
   /** True if the progress has changed since it was last gossiped. */
-  isNews: boolean;
+  hasUpdate: boolean;
 };
 
 export function createCanaries(): CanaryState {

@@ -35,7 +35,7 @@ export type Promised = Version & { readonly stage: string; readonly mode: Upload
 /** The catalog's record of one path. Rarely used fields are stored separately (`rare.ts`). */
 export type Entry = {
   readonly committed: Version | null;
-  readonly promised: Promised | null;
+  readonly pending: Promised | null;
   readonly work: Work;
 };
 /** The single operation in progress at a path. `unsure` means that a commit failed, so either image may be on disk. */
@@ -54,45 +54,45 @@ export type BaseDir = {
   /** Upper bound on the encoded size of this directory's listing, whether its downloads commit or abort. */
   listedBytes: number;
   /** Cache for long listings: the encoded bytes as of `revision`, and the names that have changed since. */
-  encoded: { readonly kept: KeptListing; revision: number; readonly changed: Set<string> } | null;
+  encoded: { readonly listing: KeptListing; revision: number; readonly changed: Set<string> } | null;
 };
 export type Catalog = {
   readonly bases: Map<VPath, BaseDir>;
   readonly dirty: Set<VPath>;
   /** Base directories that have lost a version since `takeReceded` was last called for them. */
-  readonly receded: Set<VPath>;
+  readonly regressed: Set<VPath>;
   /** Revision of the latest change. The counter is global, so a base directory never reuses a revision. */
   revision: number;
   /** Number of entries, including new paths whose first version is still downloading. */
   images: number;
   /** Number of entries that have a committed version. */
   committed: number;
-  promises: number;
-  readonly rare: RareFacts;
+  pendingUploads: number;
+  readonly sparse: RareFacts;
   /** Reference count of each image: the number of committed versions and pending uploads that use it. */
-  readonly uses: Map<ImageId, number>;
+  readonly refCounts: Map<ImageId, number>;
 };
 
 /** The entry that lookups return for an unknown path. */
-export const NOTHING: Entry = { committed: null, promised: null, work: "none" };
+export const NOTHING: Entry = { committed: null, pending: null, work: "none" };
 
 export function createCatalog(): Catalog {
   return {
     bases: new Map(),
     dirty: new Set(),
-    receded: new Set(),
+    regressed: new Set(),
     revision: 0,
     images: 0,
     committed: 0,
-    promises: 0,
-    rare: new Map(),
-    uses: new Map(),
+    pendingUploads: 0,
+    sparse: new Map(),
+    refCounts: new Map(),
   };
 }
 
 /** Returns the pending upload if there is one, and otherwise the committed version. */
-export function headOf(entry: Pick<Entry, "committed" | "promised">): Version | null {
-  return entry.promised ?? entry.committed;
+export function headOf(entry: Pick<Entry, "committed" | "pending">): Version | null {
+  return entry.pending ?? entry.committed;
 }
 
 /** Returns the image that is on disk at the path, or null if there is none or a commit may be replacing it. */
@@ -101,14 +101,14 @@ export function readable({ committed, work }: Entry): ImageId | null {
 }
 
 /** Returns the committed image if peers can rely on it, that is, if it is not being replaced or removed. */
-export function offered({ committed, promised, work }: Entry): ImageId | null {
+export function offered({ committed, pending: promised, work }: Entry): ImageId | null {
   return promised !== null || work === "removing" ? null : (committed?.image ?? null);
 }
 
 /** Returns the committed image if it is on disk and no upload or other operation is in progress at its path. */
 export function resting(catalog: Catalog, path: VPath): ImageId | null {
-  const { committed, promised, work } = getEntry(catalog, path);
-  const isFree = promised === null && work === "none" && !rareAt(catalog.rare, path).isMissing;
+  const { committed, pending: promised, work } = getEntry(catalog, path);
+  const isFree = promised === null && work === "none" && !rareAt(catalog.sparse, path).isMissing;
   return isFree ? (committed?.image ?? null) : null;
 }
 
@@ -140,29 +140,29 @@ export function putCommitted(
  * Fails with `catalog_full` and leaves the catalog unchanged if a size limit would be exceeded.
  */
 export function putPromise(catalog: Catalog, path: VPath, promised: Promised): Result<Entry, "catalog_full"> {
-  return put(catalog, path, { ...getEntry(catalog, path), promised });
+  return put(catalog, path, { ...getEntry(catalog, path), pending: promised });
 }
 
 /**
  * Marks the pending upload with this stage tag as committed. Returns false and does nothing if it has been superseded.
  */
 export function commitPromise(catalog: Catalog, path: VPath, stage: string): boolean {
-  const { promised } = getEntry(catalog, path);
+  const { pending: promised } = getEntry(catalog, path);
   if (promised === null || promised.stage !== stage) return false;
   const { stage: _, mode: __, ...committed } = promised;
-  const { published } = rareAt(catalog.rare, path);
+  const { published } = rareAt(catalog.sparse, path);
   // Drop the separate high-water mark, because the newly committed version is at least as new and now serves as one.
   if (published !== null && compareVersions(promised, published) >= 0)
-    putRare(catalog.rare, path, { published: null });
-  store(catalog, path, { committed, promised: null, work: "none" });
+    putRare(catalog.sparse, path, { published: null });
+  store(catalog, path, { committed, pending: null, work: "none" });
   return true;
 }
 
 /** Discards the pending upload with this stage tag. Returns false and does nothing if it has been superseded. */
 export function abortPromise(catalog: Catalog, path: VPath, stage: string): boolean {
   const entry = getEntry(catalog, path);
-  if (entry.promised === null || entry.promised.stage !== stage) return false;
-  store(catalog, path, { committed: entry.committed, promised: null, work: "none" });
+  if (entry.pending === null || entry.pending.stage !== stage) return false;
+  store(catalog, path, { committed: entry.committed, pending: null, work: "none" });
   return true;
 }
 
@@ -188,9 +188,9 @@ export function forgetKey(catalog: Catalog, key: string): boolean {
       store(catalog, path, NOTHING);
     }
   }
-  for (const path of catalog.rare.keys()) if (keyOf(path) === key) catalog.rare.delete(path);
+  for (const path of catalog.sparse.keys()) if (keyOf(path) === key) catalog.sparse.delete(path);
   // We no longer compare digests for this directory, so nothing would ever clear these flags.
-  for (const base of catalog.receded) if (keyOf(base) === key) catalog.receded.delete(base);
+  for (const base of catalog.regressed) if (keyOf(base) === key) catalog.regressed.delete(base);
   return some;
 }
 
@@ -203,26 +203,26 @@ export function setWork(catalog: Catalog, path: VPath, work: Work): void {
 
 /** Records that the committed image was first signed at `since` (Unix time in ms), unless an earlier time is known. */
 export function putSince(catalog: Catalog, path: VPath, since: number): void {
-  if (since < sinceOf(catalog, path)) putRare(catalog.rare, path, { firstSigned: since });
+  if (since < sinceOf(catalog, path)) putRare(catalog.sparse, path, { firstSigned: since });
 }
 
 /** Returns the earliest known signing time of the committed image, or `Infinity` if nothing is committed. */
 export function sinceOf(catalog: Catalog, path: VPath): number {
   const { committed } = getEntry(catalog, path);
-  return rareAt(catalog.rare, path).firstSigned ?? committed?.timestamp ?? Infinity;
+  return rareAt(catalog.sparse, path).firstSigned ?? committed?.timestamp ?? Infinity;
 }
 
 /** Hides a committed image from the listing of its base directory, or lists it again. */
 export function setHidden(catalog: Catalog, path: VPath, isHidden: boolean): void {
-  if (rareAt(catalog.rare, path).isHidden === isHidden || getEntry(catalog, path).committed === null) return;
-  putRare(catalog.rare, path, { isHidden });
+  if (rareAt(catalog.sparse, path).isHidden === isHidden || getEntry(catalog, path).committed === null) return;
+  putRare(catalog.sparse, path, { isHidden });
   touch(catalog, baseOf(path), nameOf(path));
 }
 
 /** Clears the missing flag after an image has been restored or abandoned. Returns false if the flag was not set. */
 export function endMissing(catalog: Catalog, path: VPath): boolean {
-  if (!rareAt(catalog.rare, path).isMissing) return false;
-  putRare(catalog.rare, path, { isMissing: false });
+  if (!rareAt(catalog.sparse, path).isMissing) return false;
+  putRare(catalog.sparse, path, { isMissing: false });
   return true;
 }
 
@@ -238,7 +238,7 @@ export function listingOf(catalog: Catalog, base: VPath): Listing {
 
 /** Returns the version that the listing advertises for an entry, or null if the entry is hidden. */
 export function listedHead(catalog: Catalog, base: VPath, name: string, entry: Entry): Version | null {
-  return entry.promised === null && isHidden(catalog, base, name) ? null : headOf(entry);
+  return entry.pending === null && isHidden(catalog, base, name) ? null : headOf(entry);
 }
 
 /**
@@ -271,9 +271,9 @@ export function newestIn(
 const SORTED_AT_ONCE = 256;
 
 function isHidden(catalog: Catalog, base: VPath, name: string): boolean {
-  if (catalog.rare.size === 0) return false;
+  if (catalog.sparse.size === 0) return false;
   const path = joinVPath(base, name);
-  return path !== null && rareAt(catalog.rare, path).isHidden;
+  return path !== null && rareAt(catalog.sparse, path).isHidden;
 }
 
 /** Returns the names and entries of a base directory, sorted by name. */
@@ -304,7 +304,7 @@ export function takeDirty(catalog: Catalog): readonly VPath[] {
  * it no longer has.
  */
 export function takeReceded(catalog: Catalog, base: VPath): boolean {
-  return catalog.receded.delete(base);
+  return catalog.regressed.delete(base);
 }
 
 /**
@@ -341,7 +341,7 @@ function bytesOf(name: string, entry: Entry = NOTHING): number {
   return count === null ? 0 : listedBytes(name, count);
 }
 
-function signaturesOf({ committed, promised }: Entry): number | null {
+function signaturesOf({ committed, pending: promised }: Entry): number | null {
   if (committed === null && promised === null) return null;
   return Math.max(committed?.signatures.length ?? 0, promised?.signatures.length ?? 0);
 }
@@ -366,18 +366,18 @@ function store(catalog: Catalog, path: VPath, entry: Entry): void {
     encoded: null,
   };
   const before = found.entries.get(name);
-  if (!rareAt(catalog.rare, path).isHidden && isLess(headOf(entry), headOf(before ?? NOTHING)))
-    catalog.receded.add(base);
+  if (!rareAt(catalog.sparse, path).isHidden && isLess(headOf(entry), headOf(before ?? NOTHING)))
+    catalog.regressed.add(base);
   keepSince(catalog, path, before?.committed ?? null, entry.committed);
-  for (const version of [entry.committed, entry.promised]) use(catalog, version, 1);
-  for (const version of [before?.committed, before?.promised]) use(catalog, version ?? null, -1);
-  const gone = entry.committed === null && entry.promised === null;
+  for (const version of [entry.committed, entry.pending]) use(catalog, version, 1);
+  for (const version of [before?.committed, before?.pending]) use(catalog, version ?? null, -1);
+  const gone = entry.committed === null && entry.pending === null;
   found.listedBytes += bytesOf(name, entry) - bytesOf(name, before);
   if (gone) found.entries.delete(name);
   else found.entries.set(name, entry);
   catalog.images += (gone ? 0 : 1) - (before === undefined ? 0 : 1);
   catalog.committed += (entry.committed === null ? 0 : 1) - ((before?.committed ?? null) === null ? 0 : 1);
-  catalog.promises += (entry.promised === null ? 0 : 1) - ((before?.promised ?? null) === null ? 0 : 1);
+  catalog.pendingUploads += (entry.pending === null ? 0 : 1) - ((before?.pending ?? null) === null ? 0 : 1);
   if (found.entries.size === 0) catalog.bases.delete(base);
   else catalog.bases.set(base, found);
   touch(catalog, base, name);
@@ -390,18 +390,18 @@ function isLess(after: Version | null, before: Version | null): boolean {
 /** Preserves the first-signed time when the same image is re-signed, and resets it when the image changes. */
 function keepSince(catalog: Catalog, path: VPath, before: Version | null, after: Version | null): void {
   if (before !== null && before.image === after?.image) {
-    const since = Math.min(rareAt(catalog.rare, path).firstSigned ?? before.timestamp, before.timestamp);
-    if (since < after.timestamp) putRare(catalog.rare, path, { firstSigned: since });
+    const since = Math.min(rareAt(catalog.sparse, path).firstSigned ?? before.timestamp, before.timestamp);
+    if (since < after.timestamp) putRare(catalog.sparse, path, { firstSigned: since });
     return;
   }
-  if (catalog.rare.has(path)) putRare(catalog.rare, path, { firstSigned: null, isHidden: false });
+  if (catalog.sparse.has(path)) putRare(catalog.sparse, path, { firstSigned: null, isHidden: false });
 }
 
 function use(catalog: Catalog, version: Version | null, more: 1 | -1): void {
   if (version === null) return;
-  const uses = (catalog.uses.get(version.image) ?? 0) + more;
-  if (uses > 0) catalog.uses.set(version.image, uses);
-  else catalog.uses.delete(version.image);
+  const uses = (catalog.refCounts.get(version.image) ?? 0) + more;
+  if (uses > 0) catalog.refCounts.set(version.image, uses);
+  else catalog.refCounts.delete(version.image);
 }
 
 function touch(catalog: Catalog, base: VPath, name: string): void {

@@ -47,15 +47,15 @@ export function listingBytes(catalog: Catalog, base: VPath, longMin: number): Li
     return { bytes: encodeListing(listingOf(catalog, base)), sameSince: null };
   const { encoded, revision } = found;
   if (encoded === null || encoded.changed.size > CHANGES_MAX) {
-    found.encoded = { kept: keepListing(listingOf(catalog, base)), revision, changed: new Set() };
-    return { bytes: bytesOfKept(found.encoded.kept), sameSince: null };
+    found.encoded = { listing: keepListing(listingOf(catalog, base)), revision, changed: new Set() };
+    return { bytes: bytesOfKept(found.encoded.listing), sameSince: null };
   }
   let sameSince: number | null = encoded.revision;
   for (const name of encoded.changed)
-    if (putListed(encoded.kept, name, listedState(catalog, base, name))) sameSince = null;
+    if (putListed(encoded.listing, name, listedState(catalog, base, name))) sameSince = null;
   encoded.changed.clear();
   encoded.revision = revision;
-  return { bytes: bytesOfKept(encoded.kept), sameSince };
+  return { bytes: bytesOfKept(encoded.listing), sameSince };
 }
 
 /** Returns a partial listing, sorted by name: either one named entry or the newest entries. */
@@ -76,25 +76,25 @@ function listedState(catalog: Catalog, base: VPath, name: string): SignedState |
 }
 
 export type ListingCache = {
-  readonly held: Map<VPath, { readonly revision: number; readonly listing: Listing }>;
+  readonly listings: Map<VPath, { readonly revision: number; readonly listing: Listing }>;
   entries: number;
   readonly entriesMax: number;
 };
 
 export function createListingCache(entriesMax = CACHED_ENTRIES_MAX): ListingCache {
-  return { held: new Map(), entries: 0, entriesMax };
+  return { listings: new Map(), entries: 0, entriesMax };
 }
 
 /** Returns the current listing of `base`, from the cache if the directory has not changed. */
 export function cachedListing(cache: ListingCache, catalog: Catalog, base: VPath): Listing {
   const revision = revisionOf(catalog, base);
-  const known = cache.held.get(base);
+  const known = cache.listings.get(base);
   drop(cache, base);
   const listing = known?.revision === revision ? known.listing : listingOf(catalog, base);
   if (listing.length === 0) return listing;
-  cache.held.set(base, { revision, listing });
+  cache.listings.set(base, { revision, listing });
   cache.entries += listing.length;
-  for (const oldest of cache.held.keys()) {
+  for (const oldest of cache.listings.keys()) {
     if (cache.entries <= cache.entriesMax || oldest === base) break;
     drop(cache, oldest);
   }
@@ -102,8 +102,8 @@ export function cachedListing(cache: ListingCache, catalog: Catalog, base: VPath
 }
 
 function drop(cache: ListingCache, base: VPath): void {
-  const known = cache.held.get(base);
+  const known = cache.listings.get(base);
   if (known === undefined) return;
-  cache.held.delete(base);
+  cache.listings.delete(base);
   cache.entries -= known.listing.length;
 }

@@ -13,11 +13,11 @@ export type OfferRules = {
   readonly appendOnly: boolean;
   /** Latest acceptable signing time (Unix time in ms). Later timestamps are rejected as being in the future. */
   readonly latest: number;
-  readonly rare: Rare;
+  readonly sparse: Rare;
   /** Returns true if the keep list names the path, which allows a removed version to be restored. */
-  readonly isListed: () => boolean;
+  readonly isOnKeepList: () => boolean;
   /** Returns true if the pending upload at the path has no client or server left to download from. */
-  readonly isAlone: () => boolean;
+  readonly hasNoSource: () => boolean;
 };
 
 export type Weighed =
@@ -40,7 +40,7 @@ export function weigh(entry: Entry, offered: Version, rules: OfferRules): Weighe
   if (ours !== null && order === 0) return { kind: "same", ours };
   if (offered.timestamp > rules.latest) return { kind: "future" };
   if (ours !== null && ours.image !== offered.image && rules.appendOnly) {
-    const givesWay = entry.committed === null && order > 0 && rules.isAlone();
+    const givesWay = entry.committed === null && order > 0 && rules.hasNoSource();
     if (!givesWay) return { kind: "conflict", ours };
   }
   if (ours !== null && order < 0) return { kind: "older", ours };
@@ -56,9 +56,9 @@ export function weigh(entry: Entry, offered: Version, rules: OfferRules): Weighe
  * restored version is left in place.
  */
 function unwelcome(ours: Version | null, offered: Rank, rules: OfferRules): "removed" | "past" | null {
-  const isBack = ours === null || isRemoved(rules.rare, ours, rules.isListed);
-  if (isBack && isRemoved(rules.rare, offered, rules.isListed)) return "removed";
-  return isPast(rules.rare, offered) ? "past" : null;
+  const isBack = ours === null || isRemoved(rules.sparse, ours, rules.isOnKeepList);
+  if (isBack && isRemoved(rules.sparse, offered, rules.isOnKeepList)) return "removed";
+  return isPast(rules.sparse, offered) ? "past" : null;
 }
 
 /**

@@ -33,7 +33,7 @@ export function cleaned(
   result: DiskResult,
 ): void {
   const { what, path, request, tries } = waiting;
-  const { uncleaned } = node.chores;
+  const { failedCleanups: uncleaned } = node.gc;
   refreshMounts(node, path);
   const before = uncleaned.findIndex((each) => isSameCleanup(each.request, request));
   if (!result.ok && tries === 0)
@@ -61,7 +61,7 @@ function isSameCleanup(a: Cleanup, b: Cleanup): boolean {
  * Reports a single problem for all undeletable trees of a path. It names the oldest trees, so that its text is stable.
  */
 function reportCleanups(node: NodeState, path: VPath): void {
-  const failures = node.chores.uncleaned
+  const failures = node.gc.failedCleanups
     .filter(({ request }) => request.place.path === path)
     .map(({ failure }) => failure);
   const [first] = failures;
@@ -76,7 +76,7 @@ const NAMED_TREES_MAX = 3;
 
 /** Retries the failed deletions whose backoff has expired. Called once per gossip round. */
 export function cleanAgain(node: NodeState): void {
-  const { uncleaned } = node.chores;
+  const { failedCleanups: uncleaned } = node.gc;
   for (const [at, each] of uncleaned.entries()) {
     if (each.at > node.now.mono) continue;
     uncleaned[at] = { ...each, at: Infinity as MonoMs };
@@ -89,8 +89,8 @@ export function cleanAgain(node: NodeState): void {
  * stages.
  */
 export function leaveCleanups(node: NodeState): void {
-  for (const each of node.chores.uncleaned.splice(0)) {
-    if (isServed(node, each.request)) node.chores.uncleaned.push(each);
+  for (const each of node.gc.failedCleanups.splice(0)) {
+    if (isServed(node, each.request)) node.gc.failedCleanups.push(each);
     else problem(node, aboutCleanup(each.request.place.path), null);
   }
 }

@@ -36,12 +36,12 @@ const UNFIT_MS = 120_000;
 
 /** Recomputes reservations from a new free-space measurement, and ends the backoff of aborted versions that now fit. */
 export function grantsAnew(node: NodeState, places: readonly Space[]): void {
-  const { room } = node.chores;
-  const running = new Map(Array.from(node.downloads.running.values(), (each) => [each.promised.stage, each]));
-  room.places = new Map(places.map((place) => [place.root, place]));
-  room.lookedAt = node.now.mono;
-  room.granted.clear();
-  for (const stage of room.awaited.keys()) if (!running.has(stage)) room.awaited.delete(stage);
+  const { space: room } = node.gc;
+  const running = new Map(Array.from(node.downloads.running.values(), (each) => [each.pending.stage, each]));
+  room.volumes = new Map(places.map((place) => [place.root, place]));
+  room.measuredAt = node.now.mono;
+  room.chargedBytes.clear();
+  for (const stage of room.awaitingMeasurement.keys()) if (!running.has(stage)) room.awaitingMeasurement.delete(stage);
   pruneEstimates(node);
   for (const [stage, reservation] of room.reservations) {
     const download = running.get(stage);
@@ -51,13 +51,13 @@ export function grantsAnew(node: NodeState, places: readonly Space[]): void {
       take(node, download.directory.root, bytesOf(reservation));
     }
   }
-  for (const [path, { version, root, bytes, at }] of room.unfit) {
-    const fits = bytes <= roomIn(node, root).spare;
+  for (const [path, { version, root, bytes, at }] of room.oversized) {
+    const fits = bytes <= roomIn(node, root).available;
     if (fits) {
       avoidFor(node.downloads, path, version, node.now.mono);
       endSeen(node, `download ${path}`);
     }
-    if (fits || node.now.mono - at >= UNFIT_MS) room.unfit.delete(path);
+    if (fits || node.now.mono - at >= UNFIT_MS) room.oversized.delete(path);
   }
 }
 
@@ -66,31 +66,31 @@ export function grantsAnew(node: NodeState, places: readonly Space[]): void {
  * periodic sweep.
  */
 export function requestMeasurement(node: NodeState): void {
-  const { awaited, lookedAt } = node.chores.room;
+  const { awaitingMeasurement: awaited, measuredAt: lookedAt } = node.gc.space;
   const due = [...awaited].filter(([, after]) => lookedAt < after && after <= node.now.mono);
   if (due.length === 0) return;
   const isDeleting =
-    node.chores.oldTrees.some(({ at }) => at <= node.now.mono) ||
-    [...node.life.operations.waiting.values()].some(({ kind }) => kind === "cleanup");
+    node.gc.oldTrees.some(({ at }) => at <= node.now.mono) ||
+    [...node.runtime.operations.waiting.values()].some(({ kind }) => kind === "cleanup");
   if (isDeleting) for (const [stage] of due) awaited.set(stage, (node.now.mono + DELETING_MS) as MonoMs);
-  else node.out.push({ kind: "measure_space" });
+  else node.effects.push({ kind: "measure_space" });
 }
 
 /** Returns true if free space has been measured again since this download's stage failed to fit. */
-export function isMeasured({ chores: { room } }: NodeState, { promised }: Download): boolean {
-  return room.lookedAt >= (room.awaited.get(promised.stage) ?? Infinity);
+export function isMeasured({ gc: { space: room } }: NodeState, { pending: promised }: Download): boolean {
+  return room.measuredAt >= (room.awaitingMeasurement.get(promised.stage) ?? Infinity);
 }
 
 /** Returns the disk request with a limit on the bytes that it may use for copying files. */
 export function withRoom(node: NodeState, download: Download, request: DiskRequest): DiskRequest {
-  const { reservations } = node.chores.room;
-  const { index, promised, directory } = download;
+  const { reservations } = node.gc.space;
+  const { index, pending: promised, directory } = download;
   if (request.kind === "ready_stage" || request.kind === "commit") {
     const reservation = reservations.get(promised.stage);
     return reservation === undefined ? request : { ...request, copyBytesMax: reservation.copyBytes };
   }
   if (request.kind !== "prepare_stage" || index === null) return request;
-  const { spare } = roomIn(node, directory.root);
+  const { available: spare } = roomIn(node, directory.root);
   if (spare === Infinity) return request;
   const reservation = reservations.get(promised.stage) ?? { blockBytes: 0, copyBytes: 0, advanceBytes: 0 };
   reservations.set(promised.stage, reservation);
@@ -108,13 +108,13 @@ export function updateReservation(
   purpose: DiskPurpose,
   result: DiskResult,
 ): void {
-  const { reservations, awaited } = node.chores.room;
-  if (!result.ok) awaited.delete(download.promised.stage); // use the failure's normal backoff
-  const reservation = reservations.get(download.promised.stage);
+  const { reservations, awaitingMeasurement: awaited } = node.gc.space;
+  if (!result.ok) awaited.delete(download.pending.stage); // use the failure's normal backoff
+  const reservation = reservations.get(download.pending.stage);
   if (reservation === undefined) return;
   // Deduct the written bytes now, because after a failure the download forgets which blocks it has stored.
   if (!result.ok) deductWritten(reservation, download);
-  // A failed preparation may have used its advance, so those bytes stay in `granted` until the next measurement.
+  // A failed preparation may have used its advance, so those bytes stay in `chargedBytes` until the next measurement.
   if (purpose.kind === "prepare") reservation.advanceBytes = 0;
   if (purpose.kind === "ready" && result.ok) reservation.copyBytes = 0;
 }
@@ -132,9 +132,9 @@ function bytesOf({ blockBytes, copyBytes, advanceBytes }: Reservation): number {
  * Reserves the space that a prepared stage still needs. Before returning "never", it reports a problem with the reason.
  */
 export function grant(node: NodeState, download: Download, stage: Stage): "now" | "later" | "never" {
-  const { index, path, promised, directory } = download;
+  const { index, path, pending: promised, directory } = download;
   const { root } = directory;
-  const { room, fullRoots } = node.chores;
+  const { space: room, fullRoots } = node.gc;
   const before = room.reservations.get(promised.stage);
   const held = before === undefined ? 0 : bytesOf(before);
   if (index === null) return "now"; // it is prepared again once its index is reloaded
@@ -142,32 +142,32 @@ export function grant(node: NodeState, download: Download, stage: Stage): "now" 
   take(node, root, -held);
   const remaining = remainingBytes(index, stage);
   const bytes = remaining + stage.reusedBytes;
-  const { spare, utmost, most } = roomIn(node, root);
+  const { available: spare, urgentLimit: utmost, capacity: most } = roomIn(node, root);
   const isUrgent = isRepair(node, download) || index.totalBytes < (stage.replacedBytes ?? 0);
   // A version that needs space only for directories may use the reserve, so that a full disk does not block it.
   const mayUseReserve = isUrgent || bytes === (stage.directoryBytes ?? 0);
   take(node, root, stage.reusedBytes);
   if (bytes <= Math.max(held, spare) || (mayUseReserve && bytes <= utmost)) {
-    if (room.places.size === 0) return "now";
+    if (room.volumes.size === 0) return "now";
     const copyBytes = stage.pendingCopies?.diskBytes ?? 0;
     room.reservations.set(promised.stage, { blockBytes: remaining - copyBytes, copyBytes, advanceBytes: 0 });
-    room.awaited.delete(promised.stage);
+    room.awaitingMeasurement.delete(promised.stage);
     take(node, root, remaining);
     return "now";
   }
-  const awaited = room.awaited.get(promised.stage);
-  if (awaited !== undefined && room.lookedAt < awaited) return "later";
+  const awaited = room.awaitingMeasurement.get(promised.stage);
+  if (awaited !== undefined && room.measuredAt < awaited) return "later";
   const isSure = awaited !== undefined || fullRoots.has(root) || fullRoots.has(null);
-  room.awaited.delete(promised.stage);
+  room.awaitingMeasurement.delete(promised.stage);
   const beyondSpare = bytes - spare - advancesOn(node, root);
   if (beyondSpare <= 0) return "later";
   // A download that uses the reserve gets only half of the free space, so twice the missing amount must be freed.
   const shortfall = mayUseReserve ? Math.min(beyondSpare, 2 * (bytes - utmost)) : beyondSpare;
   if (bytes <= most && (freeSpaceFor(node, promised.stage, root, shortfall) || !isSure)) {
-    room.awaited.set(promised.stage, (node.now.mono + DELETING_MS) as MonoMs);
+    room.awaitingMeasurement.set(promised.stage, (node.now.mono + DELETING_MS) as MonoMs);
     return "later";
   }
-  room.unfit.set(path, {
+  room.oversized.set(path, {
     version: { image: promised.image, timestamp: promised.timestamp },
     root,
     bytes,
@@ -180,15 +180,15 @@ export function grant(node: NodeState, download: Download, stage: Stage): "now" 
   return "never";
 }
 
-function isRepair({ catalog }: NodeState, { path, promised }: Download): boolean {
-  return getEntry(catalog, path).committed?.image === promised.image && !rareAt(catalog.rare, path).isMissing;
+function isRepair({ catalog }: NodeState, { path, pending: promised }: Download): boolean {
+  return getEntry(catalog, path).committed?.image === promised.image && !rareAt(catalog.sparse, path).isMissing;
 }
 
 /** Returns the bytes provisionally reserved on this disk for stages being prepared. They may be released soon. */
-function advancesOn({ chores: { room }, downloads }: NodeState, root: RootName): number {
+function advancesOn({ gc: { space: room }, downloads }: NodeState, root: RootName): number {
   let bytes = 0;
-  for (const { promised, directory } of downloads.running.values())
-    if (diskOf(room.places, directory.root) === diskOf(room.places, root))
+  for (const { pending: promised, directory } of downloads.running.values())
+    if (diskOf(room.volumes, directory.root) === diskOf(room.volumes, root))
       bytes += room.reservations.get(promised.stage)?.advanceBytes ?? 0;
   return bytes;
 }
@@ -198,30 +198,30 @@ function advancesOn({ chores: { room }, downloads }: NodeState, root: RootName):
  */
 type Room = {
   /** Free bytes in excess of the disk's reserve. */
-  readonly spare: number;
+  readonly available: number;
   /** Half of all free bytes, including the reserve: the limit for urgent downloads. */
-  readonly utmost: number;
+  readonly urgentLimit: number;
   /** Total size of the disk minus its reserve. */
-  readonly most: number;
+  readonly capacity: number;
 };
 
-function roomIn({ chores: { room, fullRoots } }: NodeState, root: RootName): Room {
-  const { totalBytes = 0, freeBytes = 0 } = room.places.get(root) ?? {};
+function roomIn({ gc: { space: room, fullRoots } }: NodeState, root: RootName): Room {
+  const { totalBytes = 0, freeBytes = 0 } = room.volumes.get(root) ?? {};
   const isKnown = totalBytes > 0;
   const free = isKnown
-    ? Math.max(0, freeBytes - (room.granted.get(diskOf(room.places, root)) ?? 0))
+    ? Math.max(0, freeBytes - (room.chargedBytes.get(diskOf(room.volumes, root)) ?? 0))
     : Infinity;
   const reserve = reserveOf(totalBytes);
   return {
-    spare: fullRoots.has(null) ? 0 : Math.max(0, free - reserve),
-    utmost: Math.floor(free / 2),
-    most: isKnown ? totalBytes - reserve : Infinity,
+    available: fullRoots.has(null) ? 0 : Math.max(0, free - reserve),
+    urgentLimit: Math.floor(free / 2),
+    capacity: isKnown ? totalBytes - reserve : Infinity,
   };
 }
 
-function take({ chores: { room } }: NodeState, root: RootName, bytes: number): void {
-  const disk = diskOf(room.places, root);
-  room.granted.set(disk, (room.granted.get(disk) ?? 0) + bytes);
+function take({ gc: { space: room } }: NodeState, root: RootName, bytes: number): void {
+  const disk = diskOf(room.volumes, root);
+  room.chargedBytes.set(disk, (room.chargedBytes.get(disk) ?? 0) + bytes);
 }
 
 /** Returns the device ID for a root directory. Directories on the same device share its free space. */

@@ -28,16 +28,16 @@ const BYTES_FOR_IMAGE = 1_024;
 
 /** Starts an index garbage collection pass if one is due. Called once per gossip round. */
 export function collectIndexes(node: NodeState): void {
-  const { collect: state, unservedKeys } = node.chores;
-  if (state === null || unservedKeys.size > 0 || state.open > 0 || state.folders !== null) return;
-  const bytesMax = node.config.limits.indexCollectBytes + node.catalog.uses.size * BYTES_FOR_IMAGE;
-  const isDue = node.now.mono >= state.nextAt || state.gone > GONE_MAX || state.storedBytes > bytesMax;
+  const { indexGc: state, unservedKeys } = node.gc;
+  if (state === null || unservedKeys.size > 0 || state.inFlight > 0 || state.directories !== null) return;
+  const bytesMax = node.config.limits.indexCollectBytes + node.catalog.refCounts.size * BYTES_FOR_IMAGE;
+  const isDue = node.now.mono >= state.nextAt || state.removedImages > GONE_MAX || state.storedBytes > bytesMax;
   if (!isDue || node.downloads.running.size >= DOWNLOADS_MAX) return;
-  state.gone = 0;
+  state.removedImages = 0;
   state.storedBytes = 0;
   state.nextAt = (node.now.mono + node.config.limits.indexCollectMs) as MonoMs;
-  state.folders = [];
-  state.open = 1;
+  state.directories = [];
+  state.inFlight = 1;
   disk(node, { kind: "list_index_folders" }, { kind: "list_index_folders" });
 }
 
@@ -47,13 +47,13 @@ export function collected(
   waiting: Extract<Waiting, { kind: "list_index_folders" | "list_indexes" | "drop_index" }>,
   result: DiskResult,
 ): void {
-  const { collect: state } = node.chores;
+  const { indexGc: state } = node.gc;
   if (state === null) return;
-  state.open -= 1;
+  state.inFlight -= 1;
   if (!result.ok)
     trace(node, "disk_failed", { what: waiting.kind, code: result.code, detail: result.detail });
   else if (waiting.kind === "drop_index") trace(node, "index_dropped", { image: waiting.image });
-  else if (result.value.kind === "folders") state.folders = result.value.folders.toReversed();
+  else if (result.value.kind === "folders") state.directories = result.value.folders.toReversed();
   else if (result.value.kind === "images")
     for (const image of result.value.images) if (!isNeeded(node, image)) state.waiting.push(image);
   goOn(node, state);
@@ -61,30 +61,30 @@ export function collected(
 
 /** Deletes the queued indexes, and lists the next index directory when the queue is empty. */
 function goOn(node: NodeState, state: CollectState): void {
-  while (state.open < DROPS_AT_ONCE) {
+  while (state.inFlight < DROPS_AT_ONCE) {
     const image = state.waiting.pop();
     if (image === undefined) break;
     if (isNeeded(node, image)) continue;
-    state.open += 1;
+    state.inFlight += 1;
     dropCached(node.serving.indexes, image);
     disk(node, { kind: "drop_index", image }, { kind: "drop_index", image });
   }
-  if (state.open > 0) return;
-  const folder = state.folders?.pop();
-  if (folder === undefined) state.folders = null;
+  if (state.inFlight > 0) return;
+  const folder = state.directories?.pop();
+  if (folder === undefined) state.directories = null;
   else {
-    state.open = 1;
+    state.inFlight = 1;
     disk(node, { kind: "list_indexes" }, { kind: "list_indexes", folder });
   }
 }
 
 function isNeeded(node: NodeState, image: ImageId): boolean {
   return (
-    node.chores.unservedKeys.size > 0 ||
+    node.gc.unservedKeys.size > 0 ||
     node.history.uses.has(image) ||
-    node.catalog.uses.has(image) ||
+    node.catalog.refCounts.has(image) ||
     node.serving.indexWaiters.has(image) ||
-    [...node.chores.perhapsHere.values()].includes(image) ||
+    [...node.gc.uncertainCommits.values()].includes(image) ||
     isComing(node, image) ||
     isCompared(node, image)
   );
@@ -92,13 +92,13 @@ function isNeeded(node: NodeState, image: ImageId): boolean {
 
 /** Returns true if a queued or running `after` hook needs this image's index to compute its list of changed files. */
 function isCompared({ hooks }: NodeState, image: ImageId): boolean {
-  const dues = [...hooks.due, ...Array.from(hooks.running.values(), ({ due }) => due)];
+  const dues = [...hooks.queue, ...Array.from(hooks.running.values(), ({ job: due }) => due)];
   return dues.some((due) => due.kind === "after" && due.old === image);
 }
 
 /** Returns true if an upload of the image is being admitted or downloaded. A download can outlive its catalog entry. */
 function isComing(node: NodeState, image: ImageId): boolean {
-  for (const { version } of node.publish.uploads.values()) if (version.image === image) return true;
-  for (const { promised } of node.downloads.running.values()) if (promised.image === image) return true;
+  for (const { version } of node.admission.uploads.values()) if (version.image === image) return true;
+  for (const { pending: promised } of node.downloads.running.values()) if (promised.image === image) return true;
   return false;
 }

@@ -20,8 +20,8 @@ export const OF_PATH_MAX = 8;
 const OF_ALL_MAX = 1_000;
 
 export function keepOldTree(node: NodeState, tree: Omit<OldTree, "at">): void {
-  node.chores.oldTrees.push({ ...tree, at: (node.now.mono + node.config.limits.oldTreeGraceMs) as MonoMs });
-  const kept = node.chores.oldTrees.filter(({ at }) => at > node.now.mono);
+  node.gc.oldTrees.push({ ...tree, at: (node.now.mono + node.config.limits.oldTreeGraceMs) as MonoMs });
+  const kept = node.gc.oldTrees.filter(({ at }) => at > node.now.mono);
   const ofPath = kept.filter(({ path }) => path === tree.path);
   const isTooMany = ofPath.length > OF_PATH_MAX || kept.length > OF_ALL_MAX;
   const [oldest] = ofPath.length > OF_PATH_MAX ? ofPath : kept;
@@ -29,15 +29,15 @@ export function keepOldTree(node: NodeState, tree: Omit<OldTree, "at">): void {
 }
 
 /** Schedules a tree left over from a previous process for deletion, without a grace period. */
-export function deleteSoon({ chores, now }: NodeState, tree: Omit<OldTree, "at">): void {
+export function deleteSoon({ gc: chores, now }: NodeState, tree: Omit<OldTree, "at">): void {
   chores.oldTrees.push({ ...tree, at: now.mono });
 }
 
 /** Ends the grace period of the matching old trees, so that they are deleted next. Returns true if any tree matches. */
 export function endGrace(node: NodeState, isMeant: (tree: OldTree) => boolean): boolean {
-  const before = node.chores.oldTrees.splice(0);
+  const before = node.gc.oldTrees.splice(0);
   for (const tree of before)
-    node.chores.oldTrees.push(
+    node.gc.oldTrees.push(
       isMeant(tree) && tree.at > node.now.mono ? { ...tree, at: node.now.mono } : tree,
     );
   return before.some(isMeant);
@@ -45,9 +45,9 @@ export function endGrace(node: NodeState, isMeant: (tree: OldTree) => boolean): 
 
 export function deleteOldTrees(node: NodeState): void {
   expireSpares(node);
-  for (const old of node.chores.oldTrees.splice(0)) {
+  for (const old of node.gc.oldTrees.splice(0)) {
     if (old.at > node.now.mono) {
-      node.chores.oldTrees.push(old);
+      node.gc.oldTrees.push(old);
       continue;
     }
     if (becomesSpare(node, old)) continue;

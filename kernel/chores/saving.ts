@@ -7,13 +7,13 @@ import type { DiskRequest } from "../storage/request.ts";
 import { type NodeState, type Waiting, disk } from "../node/state.ts";
 
 export function saveInRound(node: NodeState): void {
-  if (node.chores.isTransferDirty) saveTransfer(node);
+  if (node.gc.isTransferDirty) saveTransfer(node);
   if (isTimeToSave(node.retention.clock, node.now)) saveTime(node);
 }
 
 /** Saves state at shutdown. `started` is true if the startup scan had completed. */
 export function saveAtEnd(node: NodeState, started: boolean): void {
-  const isQuiet = started && ![...node.life.operations.waiting.values()].some(isChange);
+  const isQuiet = started && ![...node.runtime.operations.waiting.values()].some(isChange);
   saveTransfer(node);
   if (!started) return;
   if (isTrusted(node.retention.clock, node.now)) saveTime(node);
@@ -25,8 +25,8 @@ function saveTime(node: NodeState): void {
 }
 
 function saveTransfer(node: NodeState): void {
-  node.chores.isTransferDirty = false;
-  save(node, { kind: "save_transfer", transfer: node.chores.transfer });
+  node.gc.isTransferDirty = false;
+  save(node, { kind: "save_transfer", transfer: node.gc.transfer });
 }
 
 function save(node: NodeState, request: DiskRequest): void {

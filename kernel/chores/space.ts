@@ -30,13 +30,13 @@ export function reserveOf(totalBytes: number): number {
  * none are left.
  */
 export function spaceFound(node: NodeState, places: readonly Space[]): void {
-  const before = node.chores.fullRoots;
+  const before = node.gc.fullRoots;
   const short = places.filter(isShort).map(({ root }) => root);
   const freed = new Set(short.filter((root) => makeRoom(node, root)));
-  node.chores.fullRoots = new Set(short.filter((root) => !freed.has(root)));
-  for (const root of before) if (!node.chores.fullRoots.has(root)) problem(node, aboutSpace(root), null);
+  node.gc.fullRoots = new Set(short.filter((root) => !freed.has(root)));
+  for (const root of before) if (!node.gc.fullRoots.has(root)) problem(node, aboutSpace(root), null);
   for (const { root, totalBytes } of places) {
-    if (!node.chores.fullRoots.has(root)) continue;
+    if (!node.gc.fullRoots.has(root)) continue;
     const mib = Math.ceil(reserveOf(totalBytes) / 2 ** 20);
     const what = `less than ${mib} MiB of disk space is free, so deployments are rejected unless they free space: free up disk space`;
     problem(node, aboutSpace(root), what);
@@ -47,8 +47,8 @@ export function spaceFound(node: NodeState, places: readonly Space[]): void {
 export function directoriesFound(node: NodeState, places: readonly Space[]): void {
   for (const { root, identity } of places) {
     if (root === null || identity === undefined) continue;
-    const before = node.chores.identities.get(root);
-    node.chores.identities.set(root, identity);
+    const before = node.gc.identities.get(root);
+    node.gc.identities.set(root, identity);
     if (before === undefined || before === identity) continue;
     const keys = node.config.directories.filter((each) => each.root === root).map(({ key }) => key);
     scrubBases(

@@ -28,14 +28,14 @@ const SUPERSEDED_MS = 5_000;
 
 /** Adds the reusable spare tree, and the files inherited from it, to a download's disk request. */
 export function withSpare(node: NodeState, download: Download, request: DiskRequest): DiskRequest {
-  const { path, promised } = download;
-  const { heirs } = node.chores;
+  const { path, pending: promised } = download;
+  const { successors: heirs } = node.gc;
   const heir = heirs.get(path);
   if (request.kind === "prepare_stage") {
     if (!isLarge(node, download) || isInDoubt(node, download)) forgetLineage(node, path);
     if (!isLarge(node, download)) return request;
     // Preparing the same stage again resumes it, so files inherited earlier no longer count as verified.
-    const lineage = heir?.stage === promised.stage ? undefined : node.chores.lineages.get(path);
+    const lineage = heir?.stage === promised.stage ? undefined : node.gc.lineages.get(path);
     heirs.set(path, {
       stage: promised.stage,
       inherited: lineage === undefined ? null : "awaited",
@@ -68,15 +68,15 @@ function isLarge({ config }: NodeState, { directory, index }: Download): boolean
  * Returns true if recycling is unsafe: an operation failed, or the live tree may be damaged or differ from the recorded
  * one.
  */
-function isInDoubt({ catalog, chores, scrub }: NodeState, { path, promised, failures }: Download): boolean {
+function isInDoubt({ catalog, gc: chores, scrub }: NodeState, { path, pending: promised, failures }: Download): boolean {
   const present = getEntry(catalog, path).committed?.image;
-  const isSure = !chores.perhapsHere.has(path) && !rareAt(catalog.rare, path).isMissing;
+  const isSure = !chores.uncertainCommits.has(path) && !rareAt(catalog.sparse, path).isMissing;
   const isRepair = present === promised.image;
   const isOther = present !== chores.lineages.get(path)?.image;
   return failures > 0 || !isSure || isRepair || isOther || scrub.damaged.has(path);
 }
 
-function presentOf({ image, descent }: Lineage): Present {
+function presentOf({ image, generations: descent }: Lineage): Present {
   return { image, ages: descent.ages };
 }
 
@@ -87,7 +87,7 @@ function presentOf({ image, descent }: Lineage): Present {
 function takeSpare(node: NodeState, path: VPath, lineage: Lineage): Spare | null {
   const taken = lineage.spares.shift();
   if (taken !== undefined) {
-    node.chores.oldTrees.push({
+    node.gc.oldTrees.push({
       path,
       directory: lineage.directory,
       stage: taken.spare.stage,
@@ -95,7 +95,7 @@ function takeSpare(node: NodeState, path: VPath, lineage: Lineage): Spare | null
     });
     return taken.spare;
   }
-  const over = node.chores.oldTrees.find(
+  const over = node.gc.oldTrees.find(
     (each) => each.path === path && each.at <= node.now.mono && lineage.replaced.has(each.stage),
   );
   return over === undefined ? null : release(lineage, over.stage);
@@ -108,9 +108,9 @@ function release({ replaced }: Lineage, stage: string): Spare | null {
 }
 
 /** Records the inherited files and file generations from a disk result of a large image's download. */
-export function heirAnswered({ chores: { heirs } }: NodeState, download: Download, result: DiskResult): void {
+export function heirAnswered({ gc: { successors: heirs } }: NodeState, download: Download, result: DiskResult): void {
   const heir = heirs.get(download.path);
-  if (heir?.stage !== download.promised.stage || !result.ok) return;
+  if (heir?.stage !== download.pending.stage || !result.ok) return;
   const { value } = result;
   if (value.kind === "stage" && heir.inherited === "awaited")
     heirs.set(download.path, { ...heir, inherited: value.inherited ?? null });
@@ -119,8 +119,8 @@ export function heirAnswered({ chores: { heirs } }: NodeState, download: Downloa
 }
 
 /** Updates the recycling state after a commit. The replaced tree now has the name of the download's stage. */
-export function heirCommitted(node: NodeState, { path, directory, promised }: Download): void {
-  const { heirs, lineages } = node.chores;
+export function heirCommitted(node: NodeState, { path, directory, pending: promised }: Download): void {
+  const { successors: heirs, lineages } = node.gc;
   const { stage, image } = promised;
   const heir = heirs.get(path);
   heirs.delete(path);
@@ -128,12 +128,12 @@ export function heirCommitted(node: NodeState, { path, directory, promised }: Do
   if (descent === null) return forgetLineage(node, path);
   const before = lineages.get(path);
   const older = (spare: Spare): Spare => ({ ...spare, behind: spare.behind + 1 });
-  const displaced = before === undefined ? [] : [{ stage, behind: 0, stamps: before.descent.stamps }];
+  const displaced = before === undefined ? [] : [{ stage, behind: 0, stamps: before.generations.stamps }];
   const trees = [...(before?.replaced.values() ?? []), ...displaced].map(older);
   const replaced = new Map(trees.filter(({ behind }) => behind < AGE_MAX).map((each) => [each.stage, each]));
   const spares = (before?.spares ?? []).map((each) => ({ ...each, spare: older(each.spare) }));
   lineages.delete(path);
-  lineages.set(path, { image, directory, descent, replaced, spares });
+  lineages.set(path, { image, directory, generations: descent, replaced, spares });
   const [oldest] = lineages.keys();
   if (oldest !== undefined && lineages.size > LINEAGES_MAX) forgetLineage(node, oldest);
 }
@@ -144,12 +144,12 @@ export function heirCommitted(node: NodeState, { path, directory, promised }: Do
  * the live version.
  */
 export function heirEnded(node: NodeState, download: Download, isSuperseded: boolean): boolean {
-  const { path, promised, phase } = download;
-  const heir = node.chores.heirs.get(path);
-  node.chores.heirs.delete(path);
+  const { path, pending: promised, phase } = download;
+  const heir = node.gc.successors.get(path);
+  node.gc.successors.delete(path);
   // A `check` hook may have modified shared files.
   if (phase.kind === "held" && phase.isTouched) forgetLineage(node, path);
-  const lineage = node.chores.lineages.get(path);
+  const lineage = node.gc.lineages.get(path);
   const inherited = heir?.stage === promised.stage && heir.inherited !== "awaited" ? heir.inherited : null;
   if (!isSuperseded || lineage === undefined || inherited === null || inherited.stamps.length === 0)
     return false;
@@ -164,7 +164,7 @@ export function heirEnded(node: NodeState, download: Download, isSuperseded: boo
  * may expire between one pair of versions and none between the next.
  */
 export function becomesSpare(node: NodeState, { path, stage }: OldTree): boolean {
-  const lineage = node.chores.lineages.get(path);
+  const lineage = node.gc.lineages.get(path);
   if (lineage === undefined || !lineage.replaced.has(stage)) return false;
   const spare = release(lineage, stage);
   const isUseful = spare !== null && 2 * sharedBy(lineage, spare) >= node.config.limits.spareEntriesMin;
@@ -184,7 +184,7 @@ export function becomesSpare(node: NodeState, { path, stage }: OldTree): boolean
 }
 
 /** Counts the entries of a spare tree that are unchanged in the live version. */
-function sharedBy({ descent: { ages } }: Lineage, { behind }: Spare): number {
+function sharedBy({ generations: { ages } }: Lineage, { behind }: Spare): number {
   let count = 0;
   for (let at = 0; at < ages.length; at++) if ((ages[at] ?? 0) >= behind) count += 1;
   return count;
@@ -199,7 +199,7 @@ export function spareTrimmed(
   { path, stage }: Extract<ChoresWaiting, { kind: "trim_spare" }>,
   result: DiskResult,
 ): void {
-  const held = node.chores.lineages.get(path)?.spares.find(({ spare }) => spare.stage === stage);
+  const held = node.gc.lineages.get(path)?.spares.find(({ spare }) => spare.stage === stage);
   if (held === undefined) return;
   if (result.ok && result.value.kind === "trimmed")
     held.spare = { ...held.spare, stamps: result.value.stamps };
@@ -208,12 +208,12 @@ export function spareTrimmed(
 
 /** Deletes the spare trees whose expiry time has passed. */
 export function expireSpares(node: NodeState): void {
-  for (const [path, { spares }] of node.chores.lineages)
+  for (const [path, { spares }] of node.gc.lineages)
     if (spares.length > 0) dropSpares(node, path, ({ until }) => until !== null && until <= node.now.mono);
 }
 
 function dropSpares(
-  { chores, now }: NodeState,
+  { gc: chores, now }: NodeState,
   path: VPath,
   isMeant: (held: Lineage["spares"][number]) => boolean,
 ): void {
@@ -227,23 +227,23 @@ function dropSpares(
 
 export function forgetLineage(node: NodeState, path: VPath): void {
   dropSpares(node, path, () => true);
-  node.chores.lineages.delete(path);
+  node.gc.lineages.delete(path);
 }
 
 /** Discards the recycling state of the matching directories. Returns true if they had any spare trees. */
 export function forgetLineages(node: NodeState, isMeant: (directory: DirectoryConfig) => boolean): boolean {
-  const meant = [...node.chores.lineages].filter(([, { directory }]) => isMeant(directory));
+  const meant = [...node.gc.lineages].filter(([, { directory }]) => isMeant(directory));
   const hadSpares = meant.some(([, { spares }]) => spares.length > 0);
   for (const [path] of meant) forgetLineage(node, path);
   return hadSpares;
 }
 
 /** Returns the stage names of the spare trees at a path. */
-export function sparesAt({ chores }: NodeState, path: VPath): readonly string[] {
+export function sparesAt({ gc: chores }: NodeState, path: VPath): readonly string[] {
   return chores.lineages.get(path)?.spares.map(({ spare }) => spare.stage) ?? [];
 }
 
 /** Returns true if a commit at this path may reuse files from a spare tree without verifying them. */
-export function isInheriting({ chores }: NodeState, path: VPath): boolean {
-  return chores.lineages.has(path) || chores.heirs.has(path);
+export function isInheriting({ gc: chores }: NodeState, path: VPath): boolean {
+  return chores.lineages.has(path) || chores.successors.has(path);
 }

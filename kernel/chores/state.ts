@@ -13,24 +13,24 @@ export type ChoresState = {
   readonly oldTrees: OldTree[];
   /** Recycling state of each path with a large image (see `spares.ts`), least recently updated first. */
   readonly lineages: Map<VPath, Lineage>;
-  readonly heirs: Map<VPath, Heir>;
-  readonly uncleaned: Uncleaned[];
+  readonly successors: Map<VPath, Heir>;
+  readonly failedCleanups: Uncleaned[];
   /** Image removals that failed partway, each with the time of its next retry. */
-  readonly unremoved: { readonly waiting: Removing; readonly at: MonoMs }[];
+  readonly failedRemovals: { readonly waiting: Removing; readonly at: MonoMs }[];
   /** Root directories whose disks are full. Null stands for the database directory. */
   fullRoots: ReadonlySet<RootName | null>;
-  readonly room: Grants;
+  readonly space: Grants;
   /** Last seen file-system identity of each root directory, used to detect that it was replaced. */
   readonly identities: Map<RootName, string>;
   /**
    * State of index garbage collection. Null (disabled) if a state file was unreadable, since its image may use any
    * index.
    */
-  collect: CollectState | null;
+  indexGc: CollectState | null;
   /**
    * Images whose commit failed and was not retried. Each may be on disk at its path until another version is committed.
    */
-  readonly perhapsHere: Map<VPath, ImageId>;
+  readonly uncertainCommits: Map<VPath, ImageId>;
   /**
    * Directories removed from the configuration while they held images. Their indexes are unknown, so index collection
    * pauses until they return.
@@ -38,7 +38,7 @@ export type ChoresState = {
   readonly unservedKeys: Set<string>;
   transfer: Transfer;
   /** Transfer counters accumulated before this process started. */
-  transferBefore: Transfer;
+  transferAtStart: Transfer;
   isTransferDirty: boolean;
 };
 
@@ -53,7 +53,7 @@ export type OldTree = {
 export type Lineage = {
   readonly image: ImageId;
   readonly directory: DirectoryConfig;
-  readonly descent: Descent;
+  readonly generations: Descent;
   /** Replaced trees that are in their grace period or retained, keyed by stage name. */
   readonly replaced: Map<string, Spare>;
   /** Spare trees in the order in which they are reused. An unused tree is deleted at `until`. */
@@ -86,13 +86,13 @@ export type Uncleaned = {
 /** State of the garbage collection of unused indexes (see `indexes.ts`). */
 export type CollectState = {
   /** Index directories still to be listed, used as a stack. Null if no collection pass is running. */
-  folders: string[] | null;
+  directories: string[] | null;
   readonly waiting: ImageId[];
   /** Number of disk requests in flight. */
-  open: number;
+  inFlight: number;
   nextAt: MonoMs;
   /** Number of images removed since the last collection pass. */
-  gone: number;
+  removedImages: number;
   /** Size of the indexes stored since the last pass. It estimates how many bytes of indexes have become unused. */
   storedBytes: number;
 };
@@ -135,16 +135,16 @@ export type Reservation = {
 /** Disk space accounting for downloads (see `grants.ts`). */
 type Grants = {
   /** The latest free-space measurement of each root directory. */
-  places: ReadonlyMap<Space["root"], Space>;
-  lookedAt: MonoMs;
+  volumes: ReadonlyMap<Space["root"], Space>;
+  measuredAt: MonoMs;
   /** Bytes per device that are reserved for downloads or were written since the last measurement. */
-  readonly granted: Map<string, number>;
+  readonly chargedBytes: Map<string, number>;
   /** Space reservations, keyed by stage name. */
   readonly reservations: Map<string, Reservation>;
   /** Stages that did not fit on the disk. Each waits for a free-space measurement taken after the given time. */
-  readonly awaited: Map<string, MonoMs>;
+  readonly awaitingMeasurement: Map<string, MonoMs>;
   /** Versions aborted for lack of space, with the number of bytes that each needs. */
-  readonly unfit: Map<
+  readonly oversized: Map<
     VPath,
     { readonly version: Rank; readonly root: RootName; readonly bytes: number; readonly at: MonoMs }
   >;
@@ -161,54 +161,54 @@ export function createChores(now: Now, { indexCollectMs, indexCollectBytes }: Li
   return {
     oldTrees: [],
     lineages: new Map(),
-    heirs: new Map(),
-    uncleaned: [],
-    unremoved: [],
+    successors: new Map(),
+    failedCleanups: [],
+    failedRemovals: [],
     fullRoots: new Set(),
-    room: {
-      places: new Map(),
-      lookedAt: now.mono,
-      granted: new Map(),
+    space: {
+      volumes: new Map(),
+      measuredAt: now.mono,
+      chargedBytes: new Map(),
       reservations: new Map(),
-      awaited: new Map(),
-      unfit: new Map(),
+      awaitingMeasurement: new Map(),
+      oversized: new Map(),
     },
     identities: new Map(),
-    collect: {
-      folders: null,
+    indexGc: {
+      directories: null,
       waiting: [],
-      open: 0,
+      inFlight: 0,
       nextAt: (now.mono + indexCollectMs) as MonoMs,
-      gone: 0,
+      removedImages: 0,
       // Start near the collection threshold, because the previous process may have left almost that much garbage.
       storedBytes: indexCollectBytes - (indexCollectBytes >> 3),
     },
-    perhapsHere: new Map(),
+    uncertainCommits: new Map(),
     unservedKeys: new Set(),
     transfer: NOTHING_MOVED,
-    transferBefore: NOTHING_MOVED,
+    transferAtStart: NOTHING_MOVED,
     isTransferDirty: false,
   };
 }
 
-export function removeLater({ unremoved }: ChoresState, waiting: Removing, at: MonoMs): void {
+export function removeLater({ failedRemovals: unremoved }: ChoresState, waiting: Removing, at: MonoMs): void {
   unremoved.push({ waiting, at });
 }
 
-export function takeUnremoved({ unremoved }: ChoresState): ChoresState["unremoved"] {
+export function takeUnremoved({ failedRemovals: unremoved }: ChoresState): ChoresState["failedRemovals"] {
   return unremoved.splice(0);
 }
 
 /** Counts a removed image towards the next index collection, since its index may now be unused. */
-export function indexUnused({ collect }: ChoresState): void {
-  if (collect !== null) collect.gone += 1;
+export function indexUnused({ indexGc: collect }: ChoresState): void {
+  if (collect !== null) collect.removedImages += 1;
 }
 
 /**
  * Counts a finished download towards the next index collection: either its index or the previous version's may now be
  * unused.
  */
-export function indexStored({ collect }: ChoresState, { textBytes }: PackedIndex): void {
+export function indexStored({ indexGc: collect }: ChoresState, { textBytes }: PackedIndex): void {
   if (collect !== null) collect.storedBytes += Math.max(FILE_BYTES_MIN, textBytes);
 }
 const FILE_BYTES_MIN = 4_096; // a file occupies at least one disk block
@@ -229,7 +229,7 @@ function levelsOf({ key, numLevels }: DirectoryConfig): string {
 
 /** Disables index collection. Called when a state file is unreadable, because its image may use any index. */
 export function keepAllIndexes(chores: ChoresState): void {
-  chores.collect = null;
+  chores.indexGc = null;
 }
 
 /**
@@ -237,7 +237,7 @@ export function keepAllIndexes(chores: ChoresState): void {
  * record.
  */
 export function perhapsHere(
-  { perhapsHere: images }: ChoresState,
+  { uncertainCommits: images }: ChoresState,
   path: VPath,
   image: ImageId | null,
   isReplaced: boolean,

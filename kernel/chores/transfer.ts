@@ -24,5 +24,5 @@ function counted(before: number, more: number): number {
 /** Restores the transfer counters that were read from the database at startup. */
 export function transferRead(chores: ChoresState, transfer: Transfer): void {
   chores.transfer = transfer;
-  chores.transferBefore = transfer;
+  chores.transferAtStart = transfer;
 }

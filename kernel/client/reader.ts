@@ -91,13 +91,13 @@ const ENDED_WORDS: Readonly<Record<Exclude<CloseReason, "silent">, string>> = {
 
 /** Returns the reader's result, or null until it has stopped. */
 export function readingOf(state: ReaderState): Reading | null {
-  return state.reading;
+  return state.result;
 }
 
 export type Opened = Pick<Found, "index" | "text" | "origin"> & Pick<ReaderState, "times">;
 
 /** Returns the version that a long-lived reader has opened, or null until it has emitted the `ready` effect. */
-export function openedBy({ givers, found, times }: ReaderState): Opened | null {
+export function openedBy({ blockSources: givers, found, times }: ReaderState): Opened | null {
   if (givers === null || found === null) return null;
   const { index, text, origin } = found;
   return { index, text, origin, times };
@@ -109,9 +109,9 @@ export function wakeAt(state: ReaderState): MonoMs {
 
 export function step(state: ReaderState, event: Event, now: Now): readonly Effect[] {
   const out: Effect[] = [];
-  if (state.reading !== null) return out;
+  if (state.result !== null) return out;
   handle(state, event, now, out);
-  if (state.ending === null) plan(state, now, out);
+  if (state.pendingResult === null) plan(state, now, out);
   return out;
 }
 
@@ -123,33 +123,33 @@ function handle(state: ReaderState, event: Event, now: Now, out: Effect[]): void
       const waiting = takeWaiting(state, event.op);
       if (waiting?.kind !== "resolve") return;
       state.resolving -= 1;
-      if (state.givers !== null) state.tickAt = now.mono; // blocks may be waiting for an address
-      if (waiting.isTold) return lookedUp(state, event.addresses);
+      if (state.blockSources !== null) state.tickAt = now.mono; // blocks may be waiting for an address
+      if (waiting.isDiscovered) return lookedUp(state, event.addresses);
       for (const address of event.addresses) state.initial.add(address);
       state.untried.push(...shuffle(state.prng, event.addresses));
-      if (event.addresses.length === 0 && state.givers === null)
+      if (event.addresses.length === 0 && state.blockSources === null)
         state.failures.push({ code: "unreachable", detail: "the host name does not resolve" });
       return;
     }
     case "conn_open":
-      if (state.givers !== null) heardFrom(state.givers, event.conn, now);
+      if (state.blockSources !== null) heardFrom(state.blockSources, event.conn, now);
       opened(state.links, event, now.mono, out);
       if (event.conn === state.conn) request(state, event.conn, indexRequest(state), "index", now, out);
       return;
     case "conn_closed":
-      if (state.givers !== null) return lineClosed(state, state.givers, event.conn, now);
-      if (event.conn === state.conn && state.timing === null) {
+      if (state.blockSources !== null) return lineClosed(state, state.blockSources, event.conn, now);
+      if (event.conn === state.conn && state.mtimeFetch === null) {
         if (event.why === "silent") leaveSilent(state, out);
         else giveUp(state, "unreachable", ENDED_WORDS[event.why], out);
       }
       closed(state.links, event.conn, now.mono);
-      if (event.conn === state.timing?.conn) openForBlocks(state, now, out);
+      if (event.conn === state.mtimeFetch?.conn) openForBlocks(state, now, out);
       return;
     case "arriving":
-      if (state.givers !== null) heardFrom(state.givers, event.conn, now);
+      if (state.blockSources !== null) heardFrom(state.blockSources, event.conn, now);
       return prolong(state.links, event.conn, (now.mono + state.limits.requestMs) as MonoMs);
     case "frame":
-      if (state.ending === null) frame(state, event.conn, event.bytes, now, out);
+      if (state.pendingResult === null) frame(state, event.conn, event.bytes, now, out);
       return;
     case "disk_done":
       return diskDone(state, event.op, event.result, now, out);
@@ -171,7 +171,7 @@ function handle(state: ReaderState, event: Event, now: Now, out: Effect[]): void
     case "want_blocks":
       return wantBlocks(state, event, now);
     case "stop":
-      if (state.givers !== null) refuseAll(state, out);
+      if (state.blockSources !== null) refuseAll(state, out);
       return end(state, { ok: false, code: "stopped", detail: "" }, out);
     default:
       return;
@@ -188,12 +188,12 @@ function wake(state: ReaderState, now: Now, out: Effect[]): void {
   }
   state.tickAt = (now.mono + TICK_MS) as MonoMs;
   tellProgress(state, out);
-  if (state.ending !== null) return;
-  if (state.givers !== null) return wakeBlocks(state, state.givers, now, out);
-  if (state.timing !== null && now.mono >= state.timing.until) return openForBlocks(state, now, out);
+  if (state.pendingResult !== null) return;
+  if (state.blockSources !== null) return wakeBlocks(state, state.blockSources, now, out);
+  if (state.mtimeFetch !== null && now.mono >= state.mtimeFetch.until) return openForBlocks(state, now, out);
   if (now.mono >= state.deadline && !state.finishing) return endLate(state, now, out);
   if (state.fetching !== null) wakeResting(state.fetching, now.mono);
-  if (now.mono >= state.againAt) state.untried.push(...state.again.splice(0));
+  if (now.mono >= state.retryAt) state.untried.push(...state.retryQueue.splice(0));
   if (!awaitsOnlyServer(state, now)) leaveLate(state, now, out);
 }
 
@@ -208,14 +208,14 @@ function leaveLate(state: ReaderState, now: Now, out: Effect[]): boolean {
  * Ends the read at its deadline. If we were waiting for unresponsive servers, that is reported instead of the deadline.
  */
 function endLate(state: ReaderState, now: Now, out: Effect[]): void {
-  const isSilent = state.patience.isAgain || (awaitsOnlyServer(state, now) && leaveLate(state, now, out));
+  const isSilent = state.unresponsive.isRetrying || (awaitsOnlyServer(state, now) && leaveLate(state, now, out));
   end(state, failureOf(state, isSilent ? null : "deadline"), out);
 }
 
 /** Requests the blocks that are due, and connects to the next server if there is no current one. */
 function plan(state: ReaderState, now: Now, out: Effect[]): void {
   planBlocks(state, now, out);
-  if (state.ending !== null || state.finishing || state.givers !== null) return;
+  if (state.pendingResult !== null || state.finishing || state.blockSources !== null) return;
   if (ownText(state.config) !== null || state.sums === "coming") return;
   while (state.conn === null) {
     const [address] = state.untried;
@@ -225,8 +225,8 @@ function plan(state: ReaderState, now: Now, out: Effect[]): void {
         if (state.untried.length === 0) return;
         continue;
       }
-      if (state.again.length === 0) return end(state, failureOf(state, null), out);
-      if (now.mono >= state.againAt) state.againAt = (now.mono + AGAIN_MS) as MonoMs;
+      if (state.retryQueue.length === 0) return end(state, failureOf(state, null), out);
+      if (now.mono >= state.retryAt) state.retryAt = (now.mono + AGAIN_MS) as MonoMs;
       return;
     }
     state.conn = connectionTo(state.links, address, now.mono, out);
@@ -311,16 +311,16 @@ function frame(state: ReaderState, conn: ConnId, bytes: Uint8Array, now: Now, ou
   const about = decoded.ok ? decoded.message : decoded.about;
   if (about?.kind !== "response") return;
   const tag = answered(state.links, conn, about.id);
-  if (tag === null || (conn !== state.conn && state.givers === null)) return;
+  if (tag === null || (conn !== state.conn && state.blockSources === null)) return;
   // Extend the deadlines of the other requests, because a rate-limited server works through its queue slowly.
   prolong(state.links, conn, (now.mono + state.limits.requestMs) as MonoMs);
   answerCame(state, tag, now);
   // Treat a malformed response as an error response, because the server will not send another one.
   const refusal: Response = { type: "Error", text: "invalid response" };
   const response = decoded.ok && decoded.message.kind === "response" ? decoded.message.response : refusal;
-  if (state.givers === null) return answer(state, tag, response, now, out);
-  heardFrom(state.givers, conn, now);
-  answerOf(state, state.givers, tag, response, now, out);
+  if (state.blockSources === null) return answer(state, tag, response, now, out);
+  heardFrom(state.blockSources, conn, now);
+  answerOf(state, state.blockSources, tag, response, now, out);
 }
 
 function answer(
@@ -337,7 +337,7 @@ function answer(
     return listed(state, conn, UNLISTED, [], now, out);
   }
   if (what === "times") {
-    if (state.timing !== null && !takeTimes(state, state.timing, response, out))
+    if (state.mtimeFetch !== null && !takeTimes(state, state.mtimeFetch, response, out))
       openForBlocks(state, now, out);
     return;
   }
@@ -382,9 +382,9 @@ function blockRefused(state: ReaderState, conn: ConnId, refusal: string, now: No
 
 function diskDone(state: ReaderState, op: OpId, result: DiskResult, now: Now, out: Effect[]): void {
   const waiting = takeWaiting(state, op);
-  if (waiting?.kind === "drop") return state.ending === null ? renewed(state) : stopped(state, out);
+  if (waiting?.kind === "drop") return state.pendingResult === null ? renewed(state) : stopped(state, out);
   if (waiting?.kind === "block") {
-    if (state.ending !== null || state.renewing) return dropWhenStill(state, out);
+    if (state.pendingResult !== null || state.isRestarting) return dropWhenStill(state, out);
     return writtenBlock(state, waiting, result, now, out);
   }
   if (waiting?.kind === "finish") {
@@ -546,7 +546,7 @@ function failureOf(state: ReaderState, late: "deadline" | null): Reading {
   const isKnown =
     telling === "not_as_listed" ||
     telling === "gone" ||
-    (telling === "nothing_there" && state.others.addresses.size > 0);
+    (telling === "nothing_there" && state.discovered.addresses.size > 0);
   const code = late !== null && !isKnown ? late : telling;
   const last = failures.findLast((each) => each.code === telling);
   const text = code === "index_invalid" ? last?.text : undefined;

@@ -72,7 +72,7 @@ export type ServerPage = {
    */
   readonly silent: readonly SilentPeer[] | null;
   /** True if the server has not seen any peer since it started. */
-  readonly knowsNone: boolean;
+  readonly hasSeenNoPeers: boolean;
   /** The number of peers that the server has seen, or null if its release does not report that. */
   readonly knownPeers: number | null;
   readonly copies: readonly CopiedPeer[];
@@ -118,7 +118,7 @@ export function serverPage(page: Page): ServerPage {
             : [{ addr, name: textIn(row, "name") ?? addr, since: textIn(row, "since") }];
         })
       : null,
-    knowsNone: known === 0,
+    hasSeenNoPeers: known === 0,
     knownPeers: typeof known === "number" ? known : null,
     isListResolved: typeof resolved === "boolean" ? resolved : null,
     afterPending: rowsOf(page["after_pending"]).flatMap((row) => {

@@ -108,7 +108,7 @@ export type Contest = {
   readonly refusals: string[];
   readonly received: Set<MachineId>;
   /** True if the `after` hook failed for our version on any server. */
-  isTroubled: boolean;
+  hasHookFailed: boolean;
   /**
    * True if our timestamp is older than that of the existing version, so rejections do not indicate a concurrent
    * change.
@@ -124,7 +124,7 @@ export function createContest(before: ImageId): Contest {
     ours: null,
     refusals: [],
     received: new Set(),
-    isTroubled: false,
+    hasHookFailed: false,
     isTooEarly: false,
     wasOurs: false,
   };
@@ -136,7 +136,7 @@ export function heard(contest: Contest, report: Report): void {
   if (report.type === "error") contest.refusals.push(report.code);
   if (report.type === "slow_clock" && report.isDoubted === true) contest.isTooEarly = true;
   if (report.type === "received") contest.received.add(report.machine);
-  if ("hooks" in report && report.hooks?.after === "failed") contest.isTroubled = true;
+  if ("hooks" in report && report.hooks?.after === "failed") contest.hasHookFailed = true;
 }
 
 /**
@@ -154,7 +154,7 @@ export type Look = { readonly isOvertaken: boolean; readonly hasEnded: boolean; 
 
 /** Evaluates a poll of the servers. While the upload is running, we win only once every holder has sent a receipt. */
 export function looked(contest: Contest, servers: readonly Surveyed[], look: Look): Settled {
-  const { before, ours, received, isTroubled } = contest;
+  const { before, ours, received, hasHookFailed: isTroubled } = contest;
   if (ours === null) return { kind: "open" };
   const found = settled(servers, look.isOvertaken ? null : before, ours);
   if (found.kind === "superseded" && contest.wasOurs) return { ...found, isIn: true };

@@ -77,14 +77,14 @@ export function createSurvey(config: SurveyConfig, now: Now): SurveyState {
     config,
     servers: new Map(),
     initial: new Set(),
-    told: new Set(),
-    heard: new Map(),
+    reportedAddresses: new Set(),
+    sightings: new Map(),
     silent: new Map(),
-    copies: new Set(),
-    runners: new Map(),
-    hasListened: false,
+    duplicateIdAddresses: new Set(),
+    byMachine: new Map(),
+    hasRecheckedPeers: false,
     configured: new Map(),
-    configsAsked: 0,
+    configRequests: 0,
     waiting: new Map(),
     relays: [],
     hasDirectPeer: false,
@@ -143,7 +143,7 @@ export function step(state: SurveyState, event: Event, now: Now): readonly Effec
     if (event.kind === "resolved" && asked?.kind === "resolve") resolved(state, event.addresses, asked);
   }
   plan(state, now, out);
-  if (isIdle(state) && !state.hasListened) listen(state, out);
+  if (isIdle(state) && !state.hasRecheckedPeers) listen(state, out);
   if (event.kind === "stop" || now.mono >= state.deadline || isIdle(state)) {
     state.ended = true;
     out.push({ kind: "stopped" });
@@ -165,13 +165,13 @@ export function isRetrying(state: SurveyState): boolean {
 }
 
 function resolve(state: SurveyState, name: string, isTold: boolean, out: Effect[]): void {
-  out.push({ kind: "resolve", op: operation(state, { kind: "resolve", name, isTold }), name });
+  out.push({ kind: "resolve", op: operation(state, { kind: "resolve", name, isDiscovered: isTold }), name });
 }
 
 function resolved(
   state: SurveyState,
   addresses: readonly Address[],
-  { name, isTold }: Extract<Asked, { kind: "resolve" }>,
+  { name, isDiscovered: isTold }: Extract<Asked, { kind: "resolve" }>,
 ): void {
   const { initial } = state;
   if (!isTold) for (const address of addresses) initial.add(address);
@@ -190,13 +190,13 @@ function plan(state: SurveyState, now: Now, out: Effect[]): void {
     if (server.phase !== "waiting") continue;
     active += 1;
     server.phase = "asked";
-    server.askedAt = now.mono;
+    server.firstRequestAt = now.mono;
     const pages = ["/status/", "/peers/", "/configs/"];
     if (state.config.holdings !== false) pages.push("/downloading/", "/base-dirs/");
     if (state.config.history === true && state.config.path !== null)
       pages.push(historyPagePath(state.config.path));
-    if (state.configsAsked < CONFIGS_ASKED_MAX) {
-      state.configsAsked += 1;
+    if (state.configRequests < CONFIGS_ASKED_MAX) {
+      state.configRequests += 1;
       pages.push("/cluster/configs/");
     }
     for (const page of pages) server.needed.set(page, null);
@@ -208,7 +208,7 @@ function got(state: SurveyState, request: PageRequest, event: HttpGot, now: Now,
   const { server } = request;
   for (const { path, base, page, date } of receive(state, request, event, now)) {
     if (date !== undefined) server.aheadMs = date - now.wall;
-    server.hasAnswered = true;
+    server.hasResponded = true;
     if (base !== null) server.listings.set(base, page);
     else read(state, server, path, page, out);
   }
@@ -222,7 +222,7 @@ function read(state: SurveyState, server: Server, page: string, body: Page, out:
         if (tell(state, peer.addr, out)) notHeard(state, server, server.page, peer);
       for (const { addr, name, machine, lastHeard } of server.page.copies) {
         if (!tell(state, addr, out)) continue;
-        state.copies.add(addr);
+        state.duplicateIdAddresses.add(addr);
         heard(state, server, addr, { machine, hostname: null, name, lastHeard });
       }
       askNamesakes(state, server, server.page, out);
@@ -271,26 +271,26 @@ function read(state: SurveyState, server: Server, page: string, body: Page, out:
  * the meantime, that server is running and only its TCP port is unreachable.
  */
 function listen(state: SurveyState, out: Effect[]): void {
-  state.hasListened = true;
+  state.hasRecheckedPeers = true;
   const silent = [...state.servers.values()].filter(({ phase }) => phase === "silent");
   const hearers = silent
-    .flatMap(({ names }) => [...names].flatMap((name) => state.heard.get(name) ?? []))
-    .filter(({ hearers: count, by }) => count > 0 && by.phase === "done");
+    .flatMap(({ names }) => [...names].flatMap((name) => state.sightings.get(name) ?? []))
+    .filter(({ witnessCount: count, by }) => count > 0 && by.phase === "done");
   for (const server of [...new Set(hearers.map(({ by }) => by))].slice(0, LISTENERS_MAX))
     recheck(state, server, "/peers/", out);
 }
 
-type Said = Omit<Heard, "hearers" | "by" | "isSpeaking">;
+type Said = Omit<Heard, "witnessCount" | "by" | "isSpeaking">;
 
 function heard(state: SurveyState, by: Server, addr: string, said: Said): void {
-  const before = state.heard.get(addr);
+  const before = state.sightings.get(addr);
   const moment = rfc3339(state.wall + (by.aheadMs ?? 0) - FRESH_MS);
-  const hearers = (before?.hearers ?? 0) + Number((said.lastHeard ?? "") > moment);
+  const hearers = (before?.witnessCount ?? 0) + Number((said.lastHeard ?? "") > moment);
   const isNewer = before === undefined || (said.lastHeard ?? "") > (before.lastHeard ?? "");
   const laterByMs = (parseRfc3339(said.lastHeard ?? "") ?? 0) - (parseRfc3339(before?.lastHeard ?? "") ?? 0);
-  const isHeardAgain = laterByMs > LAST_HEARD_JITTER_MS && state.hasListened && before?.by === by;
+  const isHeardAgain = laterByMs > LAST_HEARD_JITTER_MS && state.hasRecheckedPeers && before?.by === by;
   const isSpeaking = before?.isSpeaking === true || isHeardAgain;
-  state.heard.set(addr, isNewer ? { ...said, hearers, by, isSpeaking } : { ...before, hearers, isSpeaking });
+  state.sightings.set(addr, isNewer ? { ...said, witnessCount: hearers, by, isSpeaking } : { ...before, witnessCount: hearers, isSpeaking });
 }
 
 function notHeard(state: SurveyState, by: Server, page: ServerPage, peer: SilentPeer): void {
@@ -313,10 +313,10 @@ function notHeard(state: SurveyState, by: Server, page: ServerPage, peer: Silent
  */
 function askNamesakes(state: SurveyState, server: Server, { machine, run }: ServerPage, out: Effect[]): void {
   if (machine === null || server.isBalancer) return;
-  const other = state.runners.get(machine);
-  state.runners.set(machine, server);
-  if (other === undefined || other === server || other.page?.run === run || other.isAskedAgain) return;
-  other.isAskedAgain = true;
+  const other = state.byMachine.get(machine);
+  state.byMachine.set(machine, server);
+  if (other === undefined || other === server || other.page?.run === run || other.isRechecked) return;
+  other.isRechecked = true;
   recheck(state, other, "/status/", out);
 }
 
@@ -324,9 +324,9 @@ function askNamesakes(state: SurveyState, server: Server, { machine, run }: Serv
  * Adds a peer address that a server has reported to the survey. Returns false if it is invalid or there are too many.
  */
 function tell(state: SurveyState, address: string, out: Effect[]): boolean {
-  if (state.told.has(address)) return true;
-  if (!isIpAndPort(address) || state.told.size >= SERVERS_MAX) return false;
-  state.told.add(address);
+  if (state.reportedAddresses.has(address)) return true;
+  if (!isIpAndPort(address) || state.reportedAddresses.size >= SERVERS_MAX) return false;
+  state.reportedAddresses.add(address);
   resolve(state, address, true, out);
   return true;
 }
@@ -352,7 +352,7 @@ function add(state: SurveyState, address: Address, name: string): void {
     address,
     names: new Set([address, name]),
     phase: "waiting",
-    askedAt: 0 as MonoMs,
+    firstRequestAt: 0 as MonoMs,
     needed: new Map(),
     unavailable: new Set(),
     isHistoryLate: false,
@@ -366,8 +366,8 @@ function add(state: SurveyState, address: Address, name: string): void {
     relayedBy: null,
     relayedErrors: new Map(),
     relayBackoff: { until: 0 as MonoMs, count: 0 },
-    hasAnswered: false,
-    isAskedAgain: false,
+    hasResponded: false,
+    isRechecked: false,
     page: null,
     aheadMs: null,
     keys: null,

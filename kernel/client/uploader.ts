@@ -110,13 +110,13 @@ export function createUploader(config: UploaderConfig, seed: string, now: Now): 
       initial: new Set(),
       candidates: new Map(),
       named: new Set(),
-      looking: new Set(),
-      looks: new Map(),
-      answeredAt: null,
+      resolvingNames: new Set(),
+      timestampQueries: new Map(),
+      firstResponseAt: null,
       surveys: createSurveys(now),
       book: createAddressBook(),
       membership: createMembership(),
-      sharesFrom: 0,
+      pollCursor: 0,
     }),
   );
   const transfers = clusters.flatMap((cluster) =>
@@ -128,7 +128,7 @@ export function createUploader(config: UploaderConfig, seed: string, now: Now): 
     sources,
     clusters,
     transfers,
-    turns: clusters.map((cluster) =>
+    batches: clusters.map((cluster) =>
       firstTurn(
         cluster,
         transfers.filter((each) => each.cluster === cluster),
@@ -142,9 +142,9 @@ export function createUploader(config: UploaderConfig, seed: string, now: Now): 
     ended: false,
     failed: false,
     progressAt: now.mono,
-    sharesAt: now.mono,
+    progressPollAt: now.mono,
     tickAt: now.mono,
-    lookUntil: null,
+    timestampQueryDeadline: null,
   };
 }
 
@@ -157,14 +157,14 @@ function newSource({ source: root, base, baseText, prepared, known: image }: Upl
     phase: image === undefined ? "walking" : "sealed",
     scan: createScan(root),
     tree: null,
-    known: null,
+    digestCache: null,
     skipped: [],
     closed: [],
     closedCount: 0,
     privileged: [],
     index: image === undefined ? null : indexOfKnown(image),
     text: null,
-    given: new Uint8Array(0),
+    sentBlocks: new Uint8Array(0),
     sums: new Map(),
     blocks: null,
   };
@@ -175,46 +175,46 @@ function newTransfer(job: UploadJob, cluster: Cluster, source: Source, now: Now)
     job,
     cluster,
     source,
-    provedAt: 0,
+    verifiedTimestamp: 0,
     signed: null,
     conns: new Map(),
     accepted: new Set(),
     rejected: new Map(),
     discovered: new Map(),
     nameUses: new Map(),
-    occupied: new Map(),
-    isCrowded: false,
-    done: new Map(),
+    busyUntil: new Map(),
+    hasTooManyServers: false,
+    receipts: new Map(),
     doneAt: new Set(),
     aborted: new Map(),
-    overtakenAt: null,
-    troubled: new Set(),
+    supersededAt: null,
+    hookFailed: new Set(),
     machineAt: new Map(),
-    questions: new Map(),
+    confirmPolls: new Map(),
     confirmed: new Set(),
     confirmedMachines: new Set(),
     confirmedAt: new Map(),
     relayedPolls: new Map(),
     unreadable: new Set(),
     clocks: "alike",
-    leftAsItIs: false,
-    shares: new Map(),
+    foundExistingImage: false,
+    serverProgress: new Map(),
     polls: new Map(),
     waitLog: createWaitLog(),
     percent: null,
     servedBytes: 0,
     meter: createMeter(),
     safe: false,
-    lacksBlock: false,
+    hasLostBlock: false,
     sharing: { conns: [], parts: 0 },
     announced: false,
-    aloneSince: now.mono,
+    disconnectedSince: now.mono,
     receivedAt: null,
     startedAt: now.mono,
     begunAt: null,
-    turnAt: now.mono,
+    batchStartedAt: now.mono,
     finished: null,
-    untoldSince: null,
+    unreportedSince: null,
     decidedAt: null,
   };
 }
@@ -274,10 +274,10 @@ function handle(state: UploaderState, event: Event, now: Now, out: Effect[]): vo
       signed(waiting.transfers, event.timestamp, event.signatures);
       for (const transfer of waiting.transfers) {
         transfer.startedAt = now.mono;
-        transfer.aloneSince = now.mono;
-        if (!state.turns.some(({ transfers }) => transfers.includes(transfer))) continue;
+        transfer.disconnectedSince = now.mono;
+        if (!state.batches.some(({ transfers }) => transfers.includes(transfer))) continue;
         transfer.begunAt = now.mono;
-        transfer.turnAt = now.mono;
+        transfer.batchStartedAt = now.mono;
         reportFailures(state, transfer, out);
       }
       return;
@@ -303,8 +303,8 @@ function wake(state: UploaderState, now: Now, out: Effect[]): void {
   for (const transfer of state.transfers)
     if (transfer.signed !== null && transfer.finished === null)
       measure(transfer.meter, transfer.servedBytes, now.mono);
-  if (now.mono >= state.sharesAt) {
-    state.sharesAt = (now.mono + Math.min(SHARES_MS, state.config.progressMs)) as MonoMs;
+  if (now.mono >= state.progressPollAt) {
+    state.progressPollAt = (now.mono + Math.min(SHARES_MS, state.config.progressMs)) as MonoMs;
     askShares(state, out);
   }
   for (const transfer of underWay(state)) reportWait(state, transfer, now, out);
@@ -331,7 +331,7 @@ function plan(state: UploaderState, now: Now, out: Effect[]): void {
   // Announce nothing until every source is signed, because one unreadable source fails the whole command.
   if (state.transfers.some((transfer) => transfer.signed === null)) return dialAhead(state, now, out);
   for (const cluster of state.clusters) surveyWhenDue(state, cluster, now, out);
-  for (const turn of state.turns) beginTurn(state, turn, now);
+  for (const turn of state.batches) beginTurn(state, turn, now);
   for (const transfer of underWay(state)) {
     tellEnd(state, transfer, now, out);
     if (transfer.finished !== null) continue;
@@ -342,8 +342,8 @@ function plan(state: UploaderState, now: Now, out: Effect[]): void {
     pollThroughRelays(state, transfer, now, out);
     judge(state, transfer, now, out);
   }
-  for (const turn of state.turns) endTurn(state, turn, now, out);
-  if (state.transfers.every(({ finished, untoldSince }) => finished !== null && untoldSince === null))
+  for (const turn of state.batches) endTurn(state, turn, now, out);
+  if (state.transfers.every(({ finished, unreportedSince: untoldSince }) => finished !== null && untoldSince === null))
     end(state, out);
 }
 

@@ -43,13 +43,13 @@ import { type NodeState, disk, enter, pollSoon, sweepBy, trace } from "../node/s
 import { problem } from "../problems/state.ts";
 
 export function configChanged(node: NodeState, wanted: readonly DirectoryConfig[]): void {
-  if (node.life.phase === "stopping" || node.life.phase === "failed") return;
+  if (node.runtime.phase === "stopping" || node.runtime.phase === "failed") return;
   const { directories } = node;
   forgetKeepLists(node, directories.wanted ?? node.config.directories, wanted);
-  for (const key of directories.refused.keys()) problem(node, aboutDirectory(key), null);
-  directories.refused.clear();
+  for (const key of directories.failures.keys()) problem(node, aboutDirectory(key), null);
+  directories.failures.clear();
   directories.wanted = wanted;
-  if (node.life.phase === "running") change(node, wanted); // during startup, `begin` applies the change later
+  if (node.runtime.phase === "running") change(node, wanted); // during startup, `begin` applies the change later
 }
 
 /**
@@ -110,24 +110,24 @@ function setDirectories(node: NodeState, directories: readonly DirectoryConfig[]
 
 function drop(node: NodeState, directory: DirectoryConfig): void {
   happened(node, { kind: "directory_gone", directory });
-  for (const path of node.publish.turns.keys()) if (keyOf(path) === directory.key) judgeNext(node, path);
+  for (const path of node.admission.queues.keys()) if (keyOf(path) === directory.key) judgeNext(node, path);
 }
 
 function newRules(node: NodeState, { key, ...rules }: DirectoryConfig): void {
   rulesChanged(node.retention, key);
   endSeen(node, aboutUploadKeys(key));
-  forgetContainedOf(node.reconcile, key);
+  forgetContainedOf(node.antiEntropy, key);
   if (rules.autoClean && rules.keepListFile !== null) return;
   problem(node, `keep list of ${key}`, null);
   if (rules.autoClean) return;
-  for (const path of node.catalog.rare.keys()) if (keyOf(path) === key) setHidden(node.catalog, path, false);
+  for (const path of node.catalog.sparse.keys()) if (keyOf(path) === key) setHidden(node.catalog, path, false);
 }
 
 /** Starts scanning the next directory that is waiting to be served, once it has no pending work. */
 export function adoptNext(node: NodeState): void {
-  const { refused, scans } = node.directories;
+  const { failures: refused, scans } = node.directories;
   const coming = comingOf(node).filter(({ key }) => !refused.has(key));
-  if (coming.length === 0 && refused.size === 0 && node.life.phase === "running")
+  if (coming.length === 0 && refused.size === 0 && node.runtime.phase === "running")
     node.directories.wanted = null;
   // Scan one directory at a time, because two scans of the same root would run conflicting tests of atomic exchange.
   if (coming.length === 0 || isLooking(node)) return;
@@ -135,7 +135,7 @@ export function adoptNext(node: NodeState): void {
   const directory = coming.find(({ key }) => isDue(key) && !isBusy(node, key));
   if (directory === undefined) return;
   const { key, root, numLevels } = directory;
-  const tag = next(node.life.prng).toString(16);
+  const tag = next(node.runtime.prng).toString(16);
   disk(
     node,
     { kind: "adopt", directory },
@@ -143,7 +143,7 @@ export function adoptNext(node: NodeState): void {
   );
 }
 
-export function isLooking({ life }: NodeState): boolean {
+export function isLooking({ runtime: life }: NodeState): boolean {
   for (const { kind } of life.operations.waiting.values())
     if (kind === "adopt" || kind === "recover") return true;
   return false;
@@ -152,7 +152,7 @@ export function isLooking({ life }: NodeState): boolean {
 /**
  * Returns the directories that are configured but not yet served. During startup, that is the initial configuration.
  */
-function comingOf({ config, directories: { paths, wanted }, life }: NodeState): readonly DirectoryConfig[] {
+function comingOf({ config, directories: { paths, wanted }, runtime: life }: NodeState): readonly DirectoryConfig[] {
   if (life.phase === "starting") return config.directories;
   return wanted?.filter(({ key }) => !paths.has(`/${key}` as VPath)) ?? [];
 }
@@ -160,14 +160,14 @@ function comingOf({ config, directories: { paths, wanted }, life }: NodeState): 
 /** Returns true if the directory has disk operations, uploads, removals or deletions pending. */
 function isBusy(node: NodeState, key: string): boolean {
   const isOfKey = ({ path }: { readonly path: VPath }): boolean => keyOf(path) === key;
-  for (const each of node.life.operations.waiting.values()) if ("path" in each && isOfKey(each)) return true;
-  for (const upload of node.publish.uploads.values()) if (isOfKey(upload)) return true;
+  for (const each of node.runtime.operations.waiting.values()) if ("path" in each && isOfKey(each)) return true;
+  for (const upload of node.admission.uploads.values()) if (isOfKey(upload)) return true;
   for (const removal of node.retention.running.values()) if (isOfKey(removal)) return true;
-  return node.chores.oldTrees.some(isOfKey);
+  return node.gc.oldTrees.some(isOfKey);
 }
 
 export function adopted(node: NodeState, asked: DirectoryConfig, result: DiskResult): void {
-  const { wanted, refused, scans, paths } = node.directories;
+  const { wanted, failures: refused, scans, paths } = node.directories;
   const directory = comingOf(node).find((each) => isSamePlace(each, asked));
   if (directory === undefined) return; // the configuration changed again during the scan
   const { key, root } = directory;
@@ -176,20 +176,20 @@ export function adopted(node: NodeState, asked: DirectoryConfig, result: DiskRes
   if (after === undefined) {
     const why = failureOf(result);
     refused.set(key, why);
-    if (node.life.phase === "starting") return begin(node);
+    if (node.runtime.phase === "starting") return begin(node);
     return problem(node, aboutDirectory(key), `cannot serve ${root}: ${wordsOfDisk(why)}`);
   }
   const inventory = before === undefined ? after : mergeScans(before.inventory, after);
   const count = before?.scans ?? 0;
   const at = againAt(node, inventory, count);
   scans.set(key, { directory, inventory, scans: count + 1, at });
-  if (node.life.phase === "starting") return begin(node);
+  if (node.runtime.phase === "starting") return begin(node);
   if (at !== SEEN || wanted === null) return;
   const isServed = ({ key: each }: DirectoryConfig): boolean =>
     each === key || paths.has(`/${each}` as VPath);
   setDirectories(node, wanted.filter(isServed));
   const images = serve(node, [directory]);
-  indexesKnown(node.chores, directory);
+  indexesKnown(node.gc, directory);
   // Scrub the images, since other processes may have copied or modified them while the directory was not served.
   scrubBases(
     node.scrub,
@@ -214,21 +214,21 @@ function recheckDamage(node: NodeState, key: string): void {
  * not configured.
  */
 export function begin(node: NodeState): void {
-  const { wasClean, wanted, refused, scans } = node.directories;
+  const { wasClean, wanted, failures: refused, scans } = node.directories;
   const { directories } = node.config;
   const isOpen = (key: string): boolean => !refused.has(key) && scans.get(key)?.at !== SEEN;
-  if (node.life.phase !== "starting" || directories.some(({ key }) => isOpen(key))) return;
+  if (node.runtime.phase !== "starting" || directories.some(({ key }) => isOpen(key))) return;
   const reasons = directories.flatMap(({ key }) => refused.get(key) ?? []);
   const [first] = reasons;
   if (first !== undefined)
     return startFailed(node, { ...first, detail: reasons.map(({ detail }) => detail).join("; ") });
-  enter(node.life, "running");
+  enter(node.runtime, "running");
   const images = serve(node, directories);
   if (wasClean === false && images > 0) trace(node, "last_run_cut", { images });
-  sweepBy(node.life, node.now.mono);
+  sweepBy(node.runtime, node.now.mono);
   tellProblems(node); // log startup problems before `recovered`
   trace(node, "recovered", { images: node.catalog.images, downloads: node.downloads.running.size });
-  if (node.trust.quiet === null) node.out.push({ kind: "ready" }); // a new server first queries its peers
+  if (node.auth.quiet === null) node.effects.push({ kind: "ready" }); // a new server first queries its peers
   if (wanted !== null) change(node, wanted); // apply a reload that arrived during startup
 }
 
@@ -251,7 +251,7 @@ function serve(node: NodeState, coming: readonly DirectoryConfig[]): number {
   takeAll(node, found);
   takeKept(node, kept);
   roundSoon(node.gossip, node.now);
-  pollSoon(node.life, node.now); // peers may have images that we are missing
+  pollSoon(node.runtime, node.now); // peers may have images that we are missing
   return found.length;
 }
 
@@ -261,7 +261,7 @@ function noteUnread(node: NodeState, key: string, { unread }: Inventory, { mono 
   partlyRead.delete(key);
   if (unread.length === 0) return;
   const wait = Math.min(Math.max(LOOK_MS_MIN, mono - since), LOOK_MS_MAX);
-  partlyRead.set(key, { since, againAt: (mono + wait) as MonoMs, unread });
+  partlyRead.set(key, { since, rescanAt: (mono + wait) as MonoMs, unread });
 }
 /**
  * Limits of the delay before rescanning an unreadable directory. The delay equals the duration of the failure so far.
@@ -281,7 +281,7 @@ export function lookAgain(node: NodeState): void {
   for (const directory of directories) {
     const { key } = directory;
     const known = partlyRead.get(key);
-    if (known === undefined || node.now.mono < known.againAt || isBusy(node, key)) continue;
+    if (known === undefined || node.now.mono < known.rescanAt || isBusy(node, key)) continue;
     const isInUse = basesOf(node.catalog).some((base) => keyOf(base) === key);
     if (isInUse && (known.isReadable !== true || !isIdle(node, key))) continue;
     // Delete spare trees before the rescan. Deletion can be slow, and the directory is out of service during the
@@ -306,10 +306,10 @@ export function lookAgain(node: NodeState): void {
  * themselves.
  */
 function isIdle({ catalog, downloads, hooks, canary }: NodeState, key: string): boolean {
-  const isRestoring = ({ path, promised }: Download): boolean =>
-    rareAt(catalog.rare, path).isMissing && getEntry(catalog, path).committed?.image === promised.image;
+  const isRestoring = ({ path, pending: promised }: Download): boolean =>
+    rareAt(catalog.sparse, path).isMissing && getEntry(catalog, path).committed?.image === promised.image;
   const uploads = [...downloads.running.values()].filter((each) => !isRestoring(each));
-  const paths = [...[...uploads, ...hooks.due].map(({ path }) => path), ...hooks.running.keys()];
+  const paths = [...[...uploads, ...hooks.queue].map(({ path }) => path), ...hooks.running.keys()];
   return canary.running.size === 0 && paths.every((path) => keyOf(path) !== key);
 }
 
@@ -318,11 +318,11 @@ function aboutDirectory(key: string): About {
 }
 
 export function keysChanged(node: NodeState, keys: KeyRing): void {
-  putKeys(node.trust, keys);
+  putKeys(node.auth, keys);
   node.directories.areKeysChecked = false;
   // Signatures that were rejected as unknown may be valid with the new keys.
   for (const { key } of node.config.directories) endSeen(node, aboutUploadKeys(key));
-  forgetAllContained(node.reconcile);
+  forgetAllContained(node.antiEntropy);
 }
 
 /**
@@ -335,11 +335,11 @@ export function checkKeyNames(node: NodeState): void {
   for (const { key, uploadKeys } of node.config.directories) {
     const absent = uploadKeys.filter(
       (name) =>
-        !node.trust.keys.named.has(name) && !node.trust.keys.ending.some((each) => each.name === name),
+        !node.auth.keys.named.has(name) && !node.auth.keys.ending.some((each) => each.name === name),
     );
     const about = aboutUploadKeys(key);
     if (absent.length > 0) problem(node, about, noKey(key, absent));
-    else if (!node.problems.sightings.has(about)) problem(node, about, null);
+    else if (!node.problems.expiring.has(about)) problem(node, about, null);
   }
 }
 

@@ -43,7 +43,7 @@ export function mergeScans(before: Inventory, after: Inventory): Inventory {
 
 /** Reports the unreadable or invalid files from a finished scan as startup problems. */
 export function tellFound(node: NodeState, { problems, unread, complete, checks = [] }: Inventory): void {
-  if (!complete || unread.length > 0) keepAllIndexes(node.chores);
+  if (!complete || unread.length > 0) keepAllIndexes(node.gc);
   const roots = node.config.directories.map(({ root }) => partOfRoot(root));
   const checked = new Set(checks.map(({ what }) => what));
   const unchecked = [...problems, ...unread.map(({ what }) => what)].filter((what) => !checked.has(what));

@@ -18,7 +18,7 @@ import { describeLeftover, type StartCheck } from "../storage/start-checks.ts";
 /** Starts the next due re-check of a startup problem. Called once per gossip round, and after each check. */
 export function checkStartProblems(node: NodeState): void {
   const { startFindings, list } = node.problems;
-  if (startFindings.size === 0 || node.directories.isChecking || node.life.phase !== "running") return;
+  if (startFindings.size === 0 || node.directories.isChecking || node.runtime.phase !== "running") return;
   for (const [about, findings] of startFindings) {
     if (!list.has(about)) {
       startFindings.delete(about); // already cleared by a commit or a reload
@@ -27,7 +27,7 @@ export function checkStartProblems(node: NodeState): void {
     const check = findings.find((each) => each.check !== null && each.dueAt <= node.now.mono)?.check;
     if (check == null) continue;
     node.directories.isChecking = true;
-    const tag = next(node.life.prng).toString(16);
+    const tag = next(node.runtime.prng).toString(16);
     return disk(node, { kind: "check_start", check }, { kind: "check_start", check, tag });
   }
 }

@@ -38,10 +38,10 @@ import { type NodeState, type Waiting, disk, enter, trace } from "../node/state.
 import { problem } from "../problems/state.ts";
 
 export function recovered(node: NodeState, result: DiskResult): void {
-  if (node.life.phase !== "starting") return; // the server is shutting down
+  if (node.runtime.phase !== "starting") return; // the server is shutting down
   if (!result.ok || result.value.kind !== "recovered") return startFailed(node, failureOf(result));
   const { transfer, wasClean, ranUntil, listed, problems, complete, checks = [] } = result.value;
-  transferRead(node.chores, transfer);
+  transferRead(node.gc, transfer);
   if (!wasClean) scrubAtOnce(node.scrub, node.now.mono);
   for (const key of listed) namesKnown(node.retention, key);
   const clock = lastRunKnown(node.retention.clock, ranUntil, node.now);
@@ -55,9 +55,9 @@ export function failureOf(result: DiskResult): Failure {
 }
 
 export function startFailed(node: NodeState, why: Failure): void {
-  enter(node.life, "failed");
+  enter(node.runtime, "failed");
   trace(node, "start_failed", why);
-  node.out.push({ kind: "failed", ...why });
+  node.effects.push({ kind: "failed", ...why });
 }
 
 export function takeAll(node: NodeState, all: readonly FoundImage[]): void {
@@ -70,7 +70,7 @@ export function takeAll(node: NodeState, all: readonly FoundImage[]): void {
     if (committed === null) continue;
     const key = keyOf(path);
     const { images, gone } = counts.get(key) ?? { images: 0, gone: 0 };
-    counts.set(key, { images: images + 1, gone: gone + (rareAt(node.catalog.rare, path).isMissing ? 1 : 0) });
+    counts.set(key, { images: images + 1, gone: gone + (rareAt(node.catalog.sparse, path).isMissing ? 1 : 0) });
   }
   for (const { key, root } of node.config.directories) {
     const { images, gone } = counts.get(key) ?? { images: 0, gone: 0 };
@@ -106,7 +106,7 @@ function takeFound(node: NodeState, found: FoundImage): void {
   if (directory === undefined) return;
   if (found.floor !== null) {
     const { timestamp, image } = found.floor;
-    putRare(node.catalog.rare, found.path, { floor: { timestamp, image } });
+    putRare(node.catalog.sparse, found.path, { floor: { timestamp, image } });
   }
   readPublished(node, found);
   if (found.committed === null && found.promised === null) return;
@@ -129,7 +129,7 @@ function takeFound(node: NodeState, found: FoundImage): void {
     )
       return removeOn(node, { path: found.path, directory, version: committed });
     if (
-      isRemoved(rareAt(node.catalog.rare, found.path), committed, () => isListed(node.retention, found.path))
+      isRemoved(rareAt(node.catalog.sparse, found.path), committed, () => isListed(node.retention, found.path))
     ) {
       const isSame = found.floor !== null && compareVersions(committed, found.floor) === 0;
       const which = isSame ? "a removed version" : "a version older than the removed one";
@@ -143,12 +143,12 @@ function takeFound(node: NodeState, found: FoundImage): void {
     }
   }
   if (committed !== null && found.missing) {
-    putRare(node.catalog.rare, found.path, { isMissing: true });
+    putRare(node.catalog.sparse, found.path, { isMissing: true });
     trace(node, "image_missing", { path: found.path, image: committed.image });
   }
   if (committed !== null && found.missing && found.promised === null) {
     // The state file exists but the tree is missing, so download the same version again.
-    const promised: Promised = { ...committed, stage: next(node.life.prng).toString(16), mode: "append" };
+    const promised: Promised = { ...committed, stage: next(node.runtime.prng).toString(16), mode: "append" };
     const place = { path: found.path, root: directory.root };
     const request: DiskRequest = {
       kind: "put_promise",
@@ -183,14 +183,14 @@ function readPublished(node: NodeState, { path, committed, promised, floor, publ
   const isSaid = (by: Rank | null): boolean =>
     by !== null && published !== null && compareVersions(by, published) >= 0;
   if (published === null || isSaid(here) || isSaid(floor)) return;
-  putRare(node.catalog.rare, path, { published });
+  putRare(node.catalog.sparse, path, { published });
   const newest = `${published.image.slice(0, 8)} signed at ${rfc3339(published.timestamp)}`;
   const wrong =
     here === null
       ? `the state file of the last deployed version, ${newest}, is missing`
       : `the version on the disk is older than the last deployed version, ${newest}`;
   const what = `${path}: ${wrong}: the server downloads that version or a newer one from a peer; if no peer has it, deploy it again`;
-  const isTold = here === null ? promised === null : isPast(rareAt(node.catalog.rare, path), here);
+  const isTold = here === null ? promised === null : isPast(rareAt(node.catalog.sparse, path), here);
   if (isTold) tellStart(node, path, what);
 }
 
@@ -203,7 +203,7 @@ export function restored(
   { path, directory, promised }: Extract<Waiting, { kind: "restore" }>,
   result: DiskResult,
 ): void {
-  if (getEntry(node.catalog, path).promised?.stage !== promised.stage) return; // superseded by another upload
+  if (getEntry(node.catalog, path).pending?.stage !== promised.stage) return; // superseded by another upload
   if (result.ok) return startFetch(node, path, directory);
   trace(node, "disk_failed", { what: "restore", path, code: result.code, detail: result.detail });
   abortPromise(node.catalog, path, promised.stage);

@@ -16,7 +16,7 @@ export type DirectoriesState = {
   /** The directories of a reloaded configuration, until all of them are served. Null if no reload is in progress. */
   wanted: readonly DirectoryConfig[] | null;
   /** The disk error that prevents each directory from being served, by directory key. */
-  readonly refused: Map<string, Failure>;
+  readonly failures: Map<string, Failure>;
   /** Scan results of directories that are not served yet, by directory key. */
   readonly scans: Map<string, Scan>;
   /** Directories that could not be scanned completely. They may hold images that are missing from the catalog. */
@@ -36,7 +36,7 @@ export type Scan = {
 /** A directory with read errors: when they began, and when to rescan it if none of its images are known. */
 export type PartlyRead = {
   readonly since: MonoMs;
-  readonly againAt: MonoMs;
+  readonly rescanAt: MonoMs;
   readonly unread: Inventory["unread"];
   /**
    * Set once a readability check succeeds. The directory is then rescanned even if some of its images are being served.
@@ -60,7 +60,7 @@ export function createDirectories(directories: readonly DirectoryConfig[]): Dire
     areKeysChecked: false,
     wasClean: null,
     wanted: null,
-    refused: new Map(),
+    failures: new Map(),
     scans: new Map(),
     partlyRead: new Map(),
     isChecking: false,

@@ -24,11 +24,11 @@ const AVOID_SHORTAGE_MS = 5_000;
 export function avoid(downloads: DownloadsState, download: Download, reason: string, now: Now): void {
   const isEarly = download.shortage?.isAborting === true;
   const restMs = UNFIT.includes(reason) ? AVOID_UNFIT_MS : isEarly ? AVOID_SHORTAGE_MS : AVOID_MS;
-  avoidFor(downloads, download.path, download.promised, (now.mono + restMs) as MonoMs);
+  avoidFor(downloads, download.path, download.pending, (now.mono + restMs) as MonoMs);
 }
 
 export function avoidFor(
-  { avoided }: DownloadsState,
+  { backoffs: avoided }: DownloadsState,
   path: VPath,
   { image, timestamp }: Rank,
   until: MonoMs,
@@ -37,7 +37,7 @@ export function avoidFor(
 }
 
 export function isAvoided(
-  { avoided }: DownloadsState,
+  { backoffs: avoided }: DownloadsState,
   path: VPath,
   { image, timestamp }: Rank,
   now: MonoMs,
@@ -47,7 +47,7 @@ export function isAvoided(
 }
 
 /** Removes expired backoff entries and returns their paths. */
-export function takeUnavoided({ avoided }: DownloadsState, now: MonoMs): readonly VPath[] {
+export function takeUnavoided({ backoffs: avoided }: DownloadsState, now: MonoMs): readonly VPath[] {
   const out: VPath[] = [];
   for (const [key, { path, until }] of avoided) {
     if (until > now) continue;
@@ -58,6 +58,6 @@ export function takeUnavoided({ avoided }: DownloadsState, now: MonoMs): readonl
 }
 
 /** Clears the backoff of all images at the matching paths. */
-export function forgetAvoided({ avoided }: DownloadsState, isMeant: (path: VPath) => boolean): void {
+export function forgetAvoided({ backoffs: avoided }: DownloadsState, isMeant: (path: VPath) => boolean): void {
   for (const [key, { path }] of avoided) if (isMeant(path)) avoided.delete(key);
 }

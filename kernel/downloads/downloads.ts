@@ -97,16 +97,16 @@ export function fetchView(node: NodeState, blocks = 0): FetchView {
     limits: node.config.settings.downloadRate === null ? fetchLimits(node) : pacedLimits(node, blocks),
     now: node.now.mono,
     wall: node.now.wall,
-    prng: node.life.prng,
+    prng: node.runtime.prng,
     candidates: (download) => candidatesFor(node, download),
-    takesBytes: () => allTakeBytes(node),
-    takesMany: (holder) => holderSpeaks(node, holder, "many-blocks"),
-    answersLong: (holder) => holderSpeaks(node, holder, "long-answers"),
-    looksForMoved: node.config.features.includes("moved-blocks"),
-    givesSums: (holder) => holderSpeaks(node, holder, "moved-blocks"),
-    hasRoom: () => hasRoom(node.downloads.running.values(), node.config.limits),
+    supportsNonUtf8Names: () => allTakeBytes(node),
+    supportsBatches: (holder) => holderSpeaks(node, holder, "many-blocks"),
+    supportsLongResponses: (holder) => holderSpeaks(node, holder, "long-answers"),
+    isDeltaTransferEnabled: node.config.features.includes("moved-blocks"),
+    supportsChecksums: (holder) => holderSpeaks(node, holder, "moved-blocks"),
+    hasIndexMemory: () => hasRoom(node.downloads.running.values(), node.config.limits),
     waitsForCheck: (download) => isChecked(node, download),
-    markOf: (download) => markFor(node, download),
+    hookStateOf: (download) => markFor(node, download),
   };
 }
 
@@ -115,7 +115,7 @@ export function fetchView(node: NodeState, blocks = 0): FetchView {
  * once, and received blocks stay in memory while the disk is busy. The number of outstanding network and disk requests
  * is an upper bound on the total in flight.
  */
-function fetchLimits({ config: { limits }, downloads: { running }, links, life }: NodeState): Limits {
+function fetchLimits({ config: { limits }, downloads: { running }, connections: links, runtime: life }: NodeState): Limits {
   const share = Math.max(1, Math.floor(limits.blocksOfAllMax / Math.max(1, running.size)));
   if (links.calls + life.operations.waiting.size >= limits.blocksOfAllMax) return within(limits, share);
   return share < limits.longInflightMax ? { ...limits, longInflightMax: share } : limits;
@@ -142,10 +142,10 @@ function pacedLimits(node: NodeState, blocks: number): Limits {
  * any client could occupy all the slots.
  */
 function candidatesFor(node: NodeState, download: Download): readonly Candidate[] {
-  const { path, promised } = download;
+  const { path, pending: promised } = download;
   const { image } = promised;
   const mayBeConfigured = mayBeFor(path);
-  const mayAsk = ({ address }: Peer | ListedAddress): boolean => mayDial(node.links, address, node.now.mono);
+  const mayAsk = ({ address }: Peer | ListedAddress): boolean => mayDial(node.connections, address, node.now.mono);
   const has = (peer: Peer): boolean => (maskAt(peer, path, image) ?? 0) > 0;
   const isFollowed = ({ address }: Peer | ListedAddress): boolean => download.neighbours.all.has(address);
   const known = talkersOf(
@@ -153,31 +153,31 @@ function candidatesFor(node: NodeState, download: Download): readonly Candidate[
     (peer) => has(peer) && mayBeConfigured(peer) && mayAsk(peer) && !isFollowed(peer),
   );
   const { sourcesMax } = node.config.limits;
-  const connected = servers(node.watch, image).filter(
-    (conn) => isOpen(node.links, conn) && mayHearOf(node, conn, path),
+  const connected = servers(node.receipts, image).filter(
+    (conn) => isOpen(node.connections, conn) && mayHearOf(node, conn, path),
   );
-  const uploaders = connected.filter((conn) => isUploader(node.watch, conn, image)).slice(0, sourcesMax / 2);
+  const uploaders = connected.filter((conn) => isUploader(node.receipts, conn, image)).slice(0, sourcesMax / 2);
   const alone = uploaders.length === 0 && known.length === 0 && download.neighbours.all.size === 0;
-  const clients = (alone ? sample(node.life.prng, connected, sourcesMax / 2) : uploaders).map(
+  const clients = (alone ? sample(node.runtime.prng, connected, sourcesMax / 2) : uploaders).map(
     (conn): Candidate => ({
       holder: `conn:${conn}`,
       client: true,
       mask: alone ? null : MASK_WHOLE,
       connected: true,
       announces: false,
-      part: partOf(node.watch, conn, image),
+      part: partOf(node.receipts, conn, image),
     }),
   );
-  const neighbours = [...download.neighbours.all].map(([holder, { isWhole, hasIndex }]): Candidate => {
-    const peer = node.gossip.view.listed.get(holder as Address)?.occupant ?? null;
+  const neighbours = [...download.neighbours.all].map(([holder, { hasWholeImage: isWhole, hasIndex }]): Candidate => {
+    const peer = node.gossip.view.listed.get(holder as Address)?.currentPeer ?? null;
     const heard = peer === null ? null : maskAt(peer, path, image);
     const mask = isWhole ? MASK_WHOLE : (heard ?? (hasIndex ? MASK_INDEX : null));
     return { holder, client: false, mask, connected: true, announces: true, part: null };
   });
-  const holders = sample(node.life.prng, known, sourcesMax);
+  const holders = sample(node.runtime.prng, known, sourcesMax);
   // Include configured peers that we have never heard from. A server that no peer lists yet receives no gossip.
   const unknown = sampleOf<Peer | ListedAddress>(
-    node.life.prng,
+    node.runtime.prng,
     [...peersOf(node.gossip.view), ...strangersOf(node.gossip.view)],
     Math.max(1, sourcesMax - clients.length - holders.length),
     (each) =>
@@ -185,7 +185,7 @@ function candidatesFor(node: NodeState, download: Download): readonly Candidate[
   );
   const others = [...holders, ...unknown].map((each): Candidate => {
     const mask = "machine" in each ? maskAt(each, path, image) : null;
-    const connected = node.links.dialled.has(each.address);
+    const connected = node.connections.dialled.has(each.address);
     const announces = "machine" in each && speaksFeature(each, "follow");
     return { holder: each.address, client: false, mask, connected, announces, part: null };
   });
@@ -202,11 +202,11 @@ function maskAt(peer: Peer, path: VPath, image: ImageId): number | null {
  * Starts the download once its upload record is durable, or allows a download that started early to write to the disk.
  */
 export function startFetch(node: NodeState, path: VPath, directory: DirectoryConfig): void {
-  const { promised } = getEntry(node.catalog, path);
+  const { pending: promised } = getEntry(node.catalog, path);
   assert(promised !== null, "a download requires a pending upload");
   const early = node.downloads.early.get(path);
   node.downloads.early.delete(path);
-  if (early?.promised.stage === promised.stage) {
+  if (early?.pending.stage === promised.stage) {
     setRunning(node, early);
     return fetchOuts(node, recordStored(early, fetchView(node)));
   }
@@ -232,7 +232,7 @@ function setRunning(node: NodeState, download: Download): void {
  */
 export function startEarly(
   node: NodeState,
-  { path, directory, promised }: Pick<Download, "path" | "directory" | "promised">,
+  { path, directory, pending: promised }: Pick<Download, "path" | "directory" | "pending">,
   client: ConnId | null,
 ): void {
   const reuse = reuseFor(node, path, promised.image);
@@ -241,7 +241,7 @@ export function startEarly(
   shareLines(node.downloads, node.now);
   if (client === null) followNeighbours(node, download);
   fetchOuts(node, out);
-  const sent = client === null ? undefined : node.downloads.sentIndexes.get(client);
+  const sent = client === null ? undefined : node.downloads.pushedIndexes.get(client);
   if (client !== null && sent?.image === promised.image) giveIndex(node, download, client, sent.text);
 }
 
@@ -254,22 +254,22 @@ export function indexSent(
   { image, text }: Extract<Notification, { type: "Index" }>,
 ): void {
   for (const download of node.downloads.early.values())
-    if (download.promised.image === image && isUploader(node.watch, conn, image))
+    if (download.pending.image === image && isUploader(node.receipts, conn, image))
       return giveIndex(node, download, conn, text);
-  for (const { origin, version } of node.publish.uploads.values())
+  for (const { origin, version } of node.admission.uploads.values())
     if (origin.kind === "client" && origin.conn === conn && version.image === image)
-      node.downloads.sentIndexes.set(conn, { image, text });
+      node.downloads.pushedIndexes.set(conn, { image, text });
 }
 
 function giveIndex(node: NodeState, download: Download, conn: ConnId, text: Uint8Array): void {
-  node.downloads.sentIndexes.delete(conn);
+  node.downloads.pushedIndexes.delete(conn);
   fetchOuts(node, indexGiven(download, `conn:${conn}`, text));
 }
 
 /** Cancels a download that was started early, because its upload was rejected. */
 export function endEarly(node: NodeState, path: VPath, version: Rank): void {
   const download = node.downloads.early.get(path);
-  if (download === undefined || compareVersions(download.promised, version) !== 0) return;
+  if (download === undefined || compareVersions(download.pending, version) !== 0) return;
   node.downloads.early.delete(path);
   endFollowing(node, download, false);
   // Clear the download's problem, which claims that the download will resume.
@@ -302,9 +302,9 @@ function reuseFor(node: NodeState, path: VPath, image: ImageId): Download["reuse
  */
 export function cancelDownload(node: NodeState, path: VPath, stage: string, by: Rank): void {
   const download = node.downloads.running.get(path);
-  if (download === undefined || download.promised.stage !== stage) return;
+  if (download === undefined || download.pending.stage !== stage) return;
   happened(node, { kind: "superseded", download, by });
-  sweepBy(node.life, node.now.mono + SWEEP_MS);
+  sweepBy(node.runtime, node.now.mono + SWEEP_MS);
 }
 
 /** Runs four times per second: checks deadlines, subscribes to new neighbours, and rebalances bandwidth and memory. */
@@ -401,7 +401,7 @@ export function fetchOuts(node: NodeState, outs: readonly FetchOut[]): void {
   for (const each of outs) {
     switch (each.kind) {
       case "disk": {
-        const { path, promised } = each.download;
+        const { path, pending: promised } = each.download;
         const sourced = withSpare(node, each.download, withKept(node, path, each.request));
         const request = withRoom(node, each.download, sourced);
         keepWritten(node.downloads.recent, each.download, request);
@@ -420,13 +420,13 @@ export function fetchOuts(node: NodeState, outs: readonly FetchOut[]): void {
         fetchOuts(node, followsNow(each.download, fetchView(node)));
         break;
       case "progress": {
-        const { path, promised } = each.download;
+        const { path, pending: promised } = each.download;
         const mask = progressMask(each.download);
-        if (mask === each.download.toldMask || node.downloads.running.get(path) !== each.download) break;
-        each.download.toldMask = mask;
+        if (mask === each.download.announcedMask || node.downloads.running.get(path) !== each.download) break;
+        each.download.announcedMask = mask;
         const source = hasSupplyingClient(node, each.download);
         const watches = [
-          ...(node.watch.paths.has(path) ? [node.config.machine] : []),
+          ...(node.receipts.paths.has(path) ? [node.config.machine] : []),
           ...watchersOf(node.gossip.view, path).map((peer) => peer.machine),
         ];
         const message: GossipMessage = {
@@ -437,18 +437,18 @@ export function fetchOuts(node: NodeState, outs: readonly FetchOut[]): void {
           source,
           watches: watches.slice(0, 16),
         };
-        sendWave(node.gossip.view, path, message, node.life.prng, node.out);
+        sendWave(node.gossip.view, path, message, node.runtime.prng, node.effects);
         break;
       }
       case "stored_many":
         tellStored(node, each.download);
         break;
       case "moved":
-        node.downloads.following.tellAt = node.now.mono;
-        countMoved(node.chores, each.amount);
+        node.downloads.subscriptions.announceAt = node.now.mono;
+        countMoved(node.gc, each.amount);
         break;
       case "trace":
-        node.out.push(each);
+        node.effects.push(each);
         break;
       case "check_due":
         if (isRunning(node, each.download)) checkDue(node, each.download);
@@ -466,27 +466,27 @@ export function fetchOuts(node: NodeState, outs: readonly FetchOut[]): void {
 }
 
 /** Returns the connection to a block source: inbound for a client, outbound for a server. */
-function connOf({ links }: NodeState, holder: Holder): ConnId | null {
+function connOf({ connections: links }: NodeState, holder: Holder): ConnId | null {
   if (holder.startsWith("conn:")) return Number(holder.slice(5)) as ConnId;
   return links.dialled.get(holder as Address) ?? null;
 }
 
 function holderSpeaks(node: NodeState, holder: Holder, feature: Feature): boolean {
   const conn = connOf(node, holder);
-  return conn !== null && speaks(node.links, conn, feature);
+  return conn !== null && speaks(node.connections, conn, feature);
 }
 
 function askHolder(node: NodeState, download: Download, purpose: AskPurpose, request: Request): void {
-  const tag: Tag = { kind: "fetch", path: download.path, stage: download.promised.stage, purpose };
+  const tag: Tag = { kind: "fetch", path: download.path, stage: download.pending.stage, purpose };
   const conn =
     connOf(node, purpose.holder) ??
-    connectionTo(node.links, purpose.holder as Address, node.now.mono, node.out);
+    connectionTo(node.connections, purpose.holder as Address, node.now.mono, node.effects);
   const wait = purpose.kind === "index" ? node.config.limits.indexFetchMs : node.config.limits.requestMs;
   const until = (node.now.mono + wait) as MonoMs;
-  if (conn !== null && ask(node.links, conn, request, until, tag, node.out))
+  if (conn !== null && ask(node.connections, conn, request, until, tag, node.effects))
     return beginBytes(node.downloads.pacing.pace, purpose.kind === "blocks" ? purpose.bytes : 0);
   const isHeldBack =
-    conn === null ? mayDial(node.links, purpose.holder as Address, node.now.mono) : isFull(node.links, conn);
+    conn === null ? mayDial(node.connections, purpose.holder as Address, node.now.mono) : isFull(node.connections, conn);
   const why = isHeldBack ? "unsent" : "lost";
   fetchOuts(node, askFailed(download, purpose, why, fetchView(node)));
 }

@@ -34,22 +34,22 @@ const INDEX_ONLY: Have = { kind: "bits", from: 0, bits: new Uint8Array(0) };
 /** Subscribes to new neighbours. If a connection is not open yet, its `Follow` message is sent when it opens. */
 export function followNeighbours(node: NodeState, download: Download): void {
   if (!node.config.features.includes("follow")) return;
-  const { path, promised, neighbours } = download;
+  const { path, pending: promised, neighbours } = download;
   const members = peersFor(node.gossip.view, path).filter((peer) => speaksFeature(peer, "follow"));
   const self = { machine: node.config.machine, zone: node.config.settings.zone };
   const { near, far, part } = around(self, members, promised.image);
-  setPart(download.border, part);
+  setPart(download.crossZone, part);
   for (const peer of [...near, ...far]) {
     const { address } = peer;
     if (neighbours.all.has(address)) continue;
-    const conn = connectionTo(node.links, address, node.now.mono, node.out);
-    if (conn === null || (isOpen(node.links, conn) && !speaks(node.links, conn, "follow"))) continue;
-    const number = node.downloads.following.next;
-    node.downloads.following.next += 1;
+    const conn = connectionTo(node.connections, address, node.now.mono, node.effects);
+    if (conn === null || (isOpen(node.connections, conn) && !speaks(node.connections, conn, "follow"))) continue;
+    const number = node.downloads.subscriptions.nextNumber;
+    node.downloads.subscriptions.nextNumber += 1;
     const { image, stage } = promised;
-    node.downloads.following.own.set(number, { conn, address, path, image, stage });
+    node.downloads.subscriptions.outgoing.set(number, { conn, address, path, image, stage });
     neighbours.all.set(address, newNeighbour(far.includes(peer)));
-    if (isOpen(node.links, conn)) tell(node, conn, followOf(node, conn, number, download));
+    if (isOpen(node.connections, conn)) tell(node, conn, followOf(node, conn, number, download));
   }
 }
 
@@ -58,16 +58,16 @@ export function followNeighbours(node: NodeState, download: Download): void {
  * feature.
  */
 export function followingOpened(node: NodeState, conn: ConnId): void {
-  if (!speaks(node.links, conn, "follow")) return followingClosed(node, conn);
-  for (const [number, { conn: other, path, stage }] of node.downloads.following.own) {
+  if (!speaks(node.connections, conn, "follow")) return followingClosed(node, conn);
+  for (const [number, { conn: other, path, stage }] of node.downloads.subscriptions.outgoing) {
     const download = other === conn ? downloadInto(node.downloads, path, stage) : undefined;
     if (download !== undefined) tell(node, conn, followOf(node, conn, number, download));
   }
 }
 
-function followOf(node: NodeState, conn: ConnId, number: number, { path, promised }: Download): Notification {
+function followOf(node: NodeState, conn: ConnId, number: number, { path, pending: promised }: Download): Notification {
   const { image, timestamp, signatures } = promised;
-  const plan = speaks(node.links, conn, "canary") ? canaryOf(node, path, promised)?.plan : undefined;
+  const plan = speaks(node.connections, conn, "canary") ? canaryOf(node, path, promised)?.plan : undefined;
   const canary = plan === undefined ? {} : { canary: plan };
   return { type: "Follow", number, path, image, timestamp, signatures, ...canary };
 }
@@ -79,7 +79,7 @@ export function followAgain(node: NodeState, download: Download): void {
 }
 
 function tell(node: NodeState, conn: ConnId, notification: Notification): void {
-  send(node.links, conn, { kind: "notification", notification }, node.out);
+  send(node.connections, conn, { kind: "notification", notification }, node.effects);
 }
 
 /**
@@ -90,20 +90,20 @@ export function followed(
   conn: ConnId,
   { number, path, image }: Extract<Notification, { type: "Follow" }>,
 ): void {
-  const address = node.links.conns.get(conn)?.address;
-  if (address === undefined || !isPeersHost(node.gossip.view, address) || !speaks(node.links, conn, "follow"))
+  const address = node.connections.conns.get(conn)?.address;
+  if (address === undefined || !isPeersHost(node.gossip.view, address) || !speaks(node.connections, conn, "follow"))
     return;
-  const { others } = node.downloads.following;
+  const { incoming: others } = node.downloads.subscriptions;
   const count = [...others.values()].filter((each) => each.has(conn)).length;
   if (count >= FOLLOWED_MAX) return;
   const isHere =
-    getEntry(node.catalog, path).committed?.image === image && !rareAt(node.catalog.rare, path).isMissing;
+    getEntry(node.catalog, path).committed?.image === image && !rareAt(node.catalog.sparse, path).isMissing;
   if (isHere) return tell(node, conn, { type: "Have", number, have: { kind: "whole" } });
   const followers = others.get(image) ?? new Map<ConnId, number>();
   followers.set(conn, number);
   others.set(image, followers);
   const download = [node.downloads.running.get(path), node.downloads.early.get(path)].find(
-    (each) => each?.promised.image === image,
+    (each) => each?.pending.image === image,
   );
   if (download === undefined || download.index === null) return;
   const { stored } = download;
@@ -113,8 +113,8 @@ export function followed(
 }
 
 /** Sends subscribers the full block bitmap. Used when many blocks were stored at once. */
-export function tellStored(node: NodeState, { promised, stored }: Download): void {
-  for (const [conn, number] of node.downloads.following.others.get(promised.image) ?? [])
+export function tellStored(node: NodeState, { pending: promised, stored }: Download): void {
+  for (const [conn, number] of node.downloads.subscriptions.incoming.get(promised.image) ?? [])
     for (const have of bitsOf(stored)) tell(node, conn, { type: "Have", number, have });
 }
 
@@ -124,15 +124,15 @@ function* bitsOf(stored: Uint8Array): Generator<Extract<Have, { kind: "bits" }>>
 }
 
 export function unfollowed(node: NodeState, conn: ConnId, number: number): void {
-  for (const [image, followers] of node.downloads.following.others) {
+  for (const [image, followers] of node.downloads.subscriptions.incoming) {
     if (followers.get(conn) !== number) continue;
     followers.delete(conn);
-    if (followers.size === 0) node.downloads.following.others.delete(image);
+    if (followers.size === 0) node.downloads.subscriptions.incoming.delete(image);
   }
 }
 
 /** Notifies subscribers that the image's index is now available from this server. */
-export function tellIndex(node: NodeState, { promised }: Download): void {
+export function tellIndex(node: NodeState, { pending: promised }: Download): void {
   tellAll(node, promised.image, INDEX_ONLY);
 }
 
@@ -144,7 +144,7 @@ export function followedFor(
   conn: ConnId,
   number: number,
 ): { readonly download: Download; readonly address: Address } | null {
-  const own = node.downloads.following.own.get(number);
+  const own = node.downloads.subscriptions.outgoing.get(number);
   const download = own === undefined ? undefined : downloadInto(node.downloads, own.path, own.stage);
   if (own === undefined || own.conn !== conn || download === undefined) return null;
   return { download, address: own.address };
@@ -152,13 +152,13 @@ export function followedFor(
 
 /** Announces newly stored blocks to subscribers, and schedules the next announcement. */
 export function tellFollowers(node: NodeState): void {
-  const { following } = node.downloads;
+  const { subscriptions: following } = node.downloads;
   const { credit } = node.serving;
-  following.tellAt = null;
-  const isBusy = credit.shared >= CREDIT_SHARED_MAX || node.serving.isHeld;
+  following.announceAt = null;
+  const isBusy = credit.shared >= CREDIT_SHARED_MAX || node.serving.isThrottled;
   for (const download of node.downloads.running.values()) {
-    const followers = [...(following.others.get(download.promised.image) ?? [])];
-    const { told, nextAt } = announcements(download, followers.length, isBusy, node.now.mono);
+    const followers = [...(following.incoming.get(download.pending.image) ?? [])];
+    const { byFollower: told, nextAt } = announcements(download, followers.length, isBusy, node.now.mono);
     for (const [at, [conn, number]] of followers.entries()) {
       const own = told[at] ?? [];
       for (let from = 0; from < own.length; from += BLOCKS_ASKED_MAX) {
@@ -166,13 +166,13 @@ export function tellFollowers(node: NodeState): void {
         tell(node, conn, { type: "Have", number, have });
       }
     }
-    if (nextAt !== null && (following.tellAt === null || nextAt < following.tellAt))
-      following.tellAt = nextAt;
+    if (nextAt !== null && (following.announceAt === null || nextAt < following.announceAt))
+      following.announceAt = nextAt;
   }
 }
 
 function tellAll(node: NodeState, image: ImageId, have: Have): void {
-  for (const [conn, number] of node.downloads.following.others.get(image) ?? [])
+  for (const [conn, number] of node.downloads.subscriptions.incoming.get(image) ?? [])
     tell(node, conn, { type: "Have", number, have });
 }
 
@@ -182,21 +182,21 @@ function tellAll(node: NodeState, image: ImageId, have: Have): void {
  */
 export function endFollowing(
   node: NodeState,
-  { path, promised }: Pick<Download, "path" | "promised">,
+  { path, pending: promised }: Pick<Download, "path" | "pending">,
   isWhole: boolean,
 ): void {
-  const { own, others } = node.downloads.following;
+  const { outgoing: own, incoming: others } = node.downloads.subscriptions;
   if (isWhole) tellAll(node, promised.image, { kind: "whole" });
   others.delete(promised.image);
   for (const [number, each] of own) {
     if (each.path !== path || each.stage !== promised.stage) continue;
     own.delete(number);
-    if (isOpen(node.links, each.conn)) tell(node, each.conn, { type: "Unfollow", number });
+    if (isOpen(node.connections, each.conn)) tell(node, each.conn, { type: "Unfollow", number });
   }
 }
 
 export function followingClosed(node: NodeState, conn: ConnId): void {
-  const { own, others } = node.downloads.following;
+  const { outgoing: own, incoming: others } = node.downloads.subscriptions;
   for (const [number, { conn: other, address, path, stage }] of own) {
     if (other !== conn) continue;
     own.delete(number);

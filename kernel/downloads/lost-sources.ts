@@ -15,18 +15,18 @@ import { forgetContained } from "../reconcile/state.ts";
 export function watchSources(node: NodeState): void {
   for (const download of node.downloads.running.values()) {
     const { path } = download;
-    if (isFed(node, download)) download.aloneSince = null;
-    else if (download.aloneSince === null) {
-      download.aloneSince = node.now.mono;
+    if (isFed(node, download)) download.sourceLostSince = null;
+    else if (download.sourceLostSince === null) {
+      download.sourceLostSince = node.now.mono;
       const base = parentOf(path);
       // Reconcile again: a peer's image was rejected earlier because it conflicted with this download.
-      if (base !== null && node.reconcile.conflicts.has(path)) forgetContained(node.reconcile, base);
+      if (base !== null && node.antiEntropy.conflicts.has(path)) forgetContained(node.antiEntropy, base);
     }
   }
 }
 
 function isFed(node: NodeState, download: Download): boolean {
-  const { phase, aloneSince } = download;
+  const { phase, sourceLostSince: aloneSince } = download;
   // An orphaned download stays orphaned while its index is evicted from memory and reloaded.
   const isBeside = aloneSince !== null && (phase.kind === "waiting" || phase.kind === "loading");
   if (!isBeside && phase.kind !== "asking" && phase.kind !== "blocks") return true; // busy with local disk work
@@ -38,14 +38,14 @@ function isFed(node: NodeState, download: Download): boolean {
  * client that is connected to this or another server.
  */
 export function giversOf(
-  { watch, gossip: { view } }: NodeState,
+  { receipts: watch, gossip: { view } }: NodeState,
   download: Download,
 ): "servers" | "client" | null {
-  const { path, promised, sources } = download;
+  const { path, pending: promised, sources } = download;
   const { image } = promised;
-  let hasClient = servers(watch, image).some((conn) => sources.get(`conn:${conn}`)?.refuses !== true);
+  let hasClient = servers(watch, image).some((conn) => sources.get(`conn:${conn}`)?.hasRefused !== true);
   let together = progressMask(download);
-  for (const { complete, inProgress } of view.talking) {
+  for (const { complete, inProgress } of view.activePeers) {
     const progress = inProgress.get(path);
     if (complete.get(path) === image) return "servers";
     if (progress?.image !== image) continue;

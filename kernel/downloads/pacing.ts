@@ -23,17 +23,17 @@ export function downloadPaced(node: NodeState): void {
   if (downloadRate === null || !pacing.isDue) return;
   const all = [...running.values(), ...early.values()].toSorted(byRest);
   // Small downloads normally go first. Reverse the order every fourth time, so that the largest is not starved.
-  pacing.turns += 1;
-  if (pacing.turns % TURN_OF_LARGEST === 0) all.reverse();
+  pacing.passes += 1;
+  if (pacing.passes % TURN_OF_LARGEST === 0) all.reverse();
   for (const download of all) {
     const room = roomIn(pacing.pace, downloadRate, node.now.mono);
     if (room <= 0) {
-      pacing.heldSince ??= node.now.mono;
+      pacing.throttledSince ??= node.now.mono;
       return;
     }
-    if (pacing.heldSince !== null) notIdle(all, pacing.heldSince, node.now.mono);
-    pacing.heldSince = null;
-    const onWay = download.slots?.onWayBytes ?? 0;
+    if (pacing.throttledSince !== null) notIdle(all, pacing.throttledSince, node.now.mono);
+    pacing.throttledSince = null;
+    const onWay = download.slots?.inFlightBytes ?? 0;
     const view = fetchView(node, Math.ceil((onWay + room) / CREDIT_UNIT_BYTES));
     fetchOuts(node, tick(download, view));
   }
@@ -48,13 +48,13 @@ function byRest(a: Download, b: Download): number {
 /** Excludes time spent throttled from each download's idle time, because the sources were not sent any requests. */
 function notIdle(downloads: readonly Download[], since: MonoMs, now: MonoMs): void {
   for (const download of downloads)
-    download.lastGoodAt = Math.min(now, download.lastGoodAt + now - since) as MonoMs;
+    download.lastProgressAt = Math.min(now, download.lastProgressAt + now - since) as MonoMs;
 }
 
 /** Returns when the next throttled upload or download may continue, or infinity if none is throttled. */
 export function pacingAt({ downloads: { pacing }, serving, config }: NodeState): number {
   const { uploadRate, downloadRate } = config.settings;
-  const uploadAt = uploadRate === null || !serving.isHeld ? null : roomAt(serving.pace, uploadRate);
+  const uploadAt = uploadRate === null || !serving.isThrottled ? null : roomAt(serving.pace, uploadRate);
   const isDue = downloadRate !== null && pacing.isDue;
   const downloadAt = isDue ? roomAt(pacing.pace, downloadRate) : null;
   return Math.min(uploadAt ?? Infinity, downloadAt ?? Infinity);

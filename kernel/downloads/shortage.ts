@@ -73,15 +73,15 @@ export function noteRefusal(
   }
   // A request by block number finds retained versions, and a request by hash finds other versions. A peer that is not
   // downloading the image receives both, in that order.
-  const conn = node.links.dialled.get(holder as Address);
-  const takesNumbers = conn !== undefined && speaks(node.links, conn, "many-blocks");
+  const conn = node.connections.dialled.get(holder as Address);
+  const takesNumbers = conn !== undefined && speaks(node.connections, conn, "many-blocks");
   const isLastForm =
-    purpose.kind === "index" || !takesNumbers || (source.mask === null ? source.singly : purpose.isNumbered);
+    purpose.kind === "index" || !takesNumbers || (source.mask === null ? source.needsSingleRequests : purpose.isNumbered);
   if (isLastForm) noteExhausted(node, download, holder, wanted);
 }
 
 function noteDeclined(node: NodeState, download: Download, holder: Holder, wanted: readonly number[]): void {
-  if (!isUploader(node.watch, Number(holder.slice("conn:".length)) as ConnId, download.promised.image))
+  if (!isUploader(node.receipts, Number(holder.slice("conn:".length)) as ConnId, download.pending.image))
     return;
   const { clients, declined } = (download.shortage ??= {
     clients: new Set(),
@@ -122,16 +122,16 @@ function noteExhausted(node: NodeState, download: Download, holder: Holder, want
 }
 
 /** Returns true if the peer is still preparing its stage, in which case it may yet find the blocks on its own disk. */
-function isPreparing(node: NodeState, { path, promised, index }: Download, address: Address): boolean {
-  const progress = node.gossip.view.listed.get(address)?.occupant?.inProgress.get(path);
+function isPreparing(node: NodeState, { path, pending: promised, index }: Download, address: Address): boolean {
+  const progress = node.gossip.view.listed.get(address)?.currentPeer?.inProgress.get(path);
   return index !== null && progress?.image === promised.image && progress.mask === 0;
 }
 
 /** Returns true if a connected client may have the missing data. This flag is gossiped to peers. */
-export function hasSupplyingClient(node: NodeState, { promised, shortage, sources }: Download): boolean {
-  const clients = servers(node.watch, promised.image);
+export function hasSupplyingClient(node: NodeState, { pending: promised, shortage, sources }: Download): boolean {
+  const clients = servers(node.receipts, promised.image);
   return clients.some(
-    (conn) => shortage?.clients.has(`conn:${conn}`) !== true || sources.get(`conn:${conn}`)?.refuses !== true,
+    (conn) => shortage?.clients.has(`conn:${conn}`) !== true || sources.get(`conn:${conn}`)?.hasRefused !== true,
   );
 }
 
@@ -172,7 +172,7 @@ function report(node: NodeState, download: Download, shortage: Shortage, missing
     return false;
   }
   const undecided = undecidedPeers(node, download, shortage);
-  const hasUploader = servers(node.watch, download.promised.image).length > 0;
+  const hasUploader = servers(node.receipts, download.pending.image).length > 0;
   const about = `download ${download.path}` as const;
   const text = describe(node, download, missing, undecided);
   problem(node, about, text);
@@ -185,8 +185,8 @@ function report(node: NodeState, download: Download, shortage: Shortage, missing
 function isWaitingForData({ downloads }: NodeState, download: Download): boolean {
   const { phase } = download;
   if (phase.kind === "asking") return true;
-  const isDiskBusy = isMoving(download) || download.repeats.running.size > 0;
-  return phase.kind === "blocks" && !isDiskBusy && downloads.pacing.heldSince === null;
+  const isDiskBusy = isMoving(download) || download.duplicates.running.size > 0;
+  return phase.kind === "blocks" && !isDiskBusy && downloads.pacing.throttledSince === null;
 }
 
 function withdrawReport(node: NodeState, { path }: Download, shortage: Shortage): void {
@@ -207,7 +207,7 @@ function retrySources(download: Download, shortage: Shortage, view: FetchView): 
     if (!isItsTurn || source.inflight > 0 || shortage.exhausted.has(source.holder)) continue;
     if (!source.client && source.mask === MASK_WHOLE) continue; // the scheduler is already using this source
     if (missing !== undefined && missing !== INDEX) out.push(...probeSource(download, source, missing, view));
-    else if (source.refuses) retrySource(source, view.now);
+    else if (source.hasRefused) retrySource(source, view.now);
   }
   return out;
 }
@@ -226,7 +226,7 @@ function describe(
   missing: number,
   undecided: readonly string[],
 ): string {
-  const { index, path, promised } = download;
+  const { index, path, pending: promised } = download;
   const what =
     index === null ? "the index" : `the file ${namesOf([pathOf(index, placeOfBlock(index, missing).entry)])}`;
   const isRetained = keptAt(node.history, path).some(({ version }) => version.image === promised.image);

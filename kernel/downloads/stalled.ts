@@ -20,24 +20,24 @@ import { isOpen } from "../rpc/links.ts";
 const GRACE_MS = 1_000;
 
 export function hasNoConnectedSource(node: NodeState, download: Download): boolean {
-  const { phase, slots, lastGoodAt, sources, repeats } = download;
+  const { phase, slots, lastProgressAt: lastGoodAt, sources, duplicates: repeats } = download;
   if (phase.kind !== "blocks" || slots === null || node.now.mono - lastGoodAt < GRACE_MS) return false;
-  if (node.downloads.pacing.heldSince !== null) return false; // throttled by the bandwidth limit
+  if (node.downloads.pacing.throttledSince !== null) return false; // throttled by the bandwidth limit
   const isDiskBusy = countOf(slots, "writing") > 0 || isMoving(download) || repeats.running.size > 0;
   if (isDiskBusy || allStored(slots)) return false;
-  const clients = servers(node.watch, download.promised.image);
-  if (clients.some((conn) => sources.get(`conn:${conn}`)?.refuses !== true)) return false;
+  const clients = servers(node.receipts, download.pending.image);
+  if (clients.some((conn) => sources.get(`conn:${conn}`)?.hasRefused !== true)) return false;
   return ![...sources.values()].some((source) => isSupplyingPeer(node, download, slots, source));
 }
 
 function isSupplyingPeer(node: NodeState, download: Download, slots: Slots, source: Source): boolean {
   const address = source.holder as Address;
-  const conn = node.links.dialled.get(address);
-  if (conn === undefined || !isOpen(node.links, conn) || source.refuses) return false;
+  const conn = node.connections.dialled.get(address);
+  if (conn === undefined || !isOpen(node.connections, conn) || source.hasRefused) return false;
   const stored = maskOf(slots);
   for (let slice = 0; slice < SLICES; slice++)
-    if ((stored & (1 << slice)) === 0 && mayHave(source, slice, download.fromNothing)) return true;
+    if ((stored & (1 << slice)) === 0 && mayHave(source, slice, download.isFromScratch)) return true;
   // A peer that is receiving the image from a client will have the missing blocks soon.
-  const progress = node.gossip.view.listed.get(address)?.occupant?.inProgress.get(download.path);
-  return progress?.image === download.promised.image && progress.source;
+  const progress = node.gossip.view.listed.get(address)?.currentPeer?.inProgress.get(download.path);
+  return progress?.image === download.pending.image && progress.source;
 }

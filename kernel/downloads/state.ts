@@ -10,11 +10,11 @@ export type DownloadsState = {
   /** Downloads that started early, while their upload records are still being written. */
   readonly early: Map<VPath, Download>;
   /** Indexes pushed by clients, buffered while the signatures of their uploads are verified. */
-  readonly sentIndexes: Map<ConnId, { readonly image: ImageId; readonly text: Uint8Array }>;
-  readonly following: Following;
+  readonly pushedIndexes: Map<ConnId, { readonly image: ImageId; readonly text: Uint8Array }>;
+  readonly subscriptions: Following;
   readonly recent: Recent;
   /** Recently aborted images, which are not downloaded again until their backoff expires. */
-  readonly avoided: Map<string, Avoided>;
+  readonly backoffs: Map<string, Avoided>;
   readonly pacing: Pacing;
 };
 
@@ -26,15 +26,15 @@ type Pacing = {
   /** True if a download may be waiting to request blocks. */
   isDue: boolean;
   /** When the bandwidth limit started to throttle downloads. Null while they are not throttled. */
-  heldSince: MonoMs | null;
+  throttledSince: MonoMs | null;
   /** Number of scheduling passes so far, used to give the largest download priority periodically. */
-  turns: number;
+  passes: number;
 };
 
 /** Block subscriptions between this server and peers that download the same images. */
 export type Following = {
   /** Our subscriptions to peers, keyed by the subscription number in the `Follow` message. */
-  readonly own: Map<
+  readonly outgoing: Map<
     number,
     {
       readonly conn: ConnId;
@@ -44,11 +44,11 @@ export type Following = {
       readonly stage: string;
     }
   >;
-  next: number;
+  nextNumber: number;
   /** Peers' subscriptions to our images: the subscription number of each connection, per image. */
-  readonly others: Map<ImageId, Map<ConnId, number>>;
+  readonly incoming: Map<ImageId, Map<ConnId, number>>;
   /** When to announce new blocks to subscribers next. Null if there is nothing to announce. */
-  tellAt: MonoMs | null;
+  announceAt: MonoMs | null;
 };
 
 /** Identifies the download that an outstanding network request belongs to. */
@@ -69,11 +69,11 @@ export function createDownloads(): DownloadsState {
   return {
     running: new Map(),
     early: new Map(),
-    sentIndexes: new Map(),
-    following: { own: new Map(), next: 1, others: new Map(), tellAt: null },
+    pushedIndexes: new Map(),
+    subscriptions: { outgoing: new Map(), nextNumber: 1, incoming: new Map(), announceAt: null },
     recent: new Map(),
-    avoided: new Map(),
-    pacing: { pace: createPace(), isDue: false, heldSince: null, turns: 0 },
+    backoffs: new Map(),
+    pacing: { pace: createPace(), isDue: false, throttledSince: null, passes: 0 },
   };
 }
 
@@ -83,7 +83,7 @@ export function downloadInto(
   path: VPath,
   stage: string | undefined,
 ): Download | undefined {
-  return [running.get(path), early.get(path)].find((each) => each?.promised.stage === stage);
+  return [running.get(path), early.get(path)].find((each) => each?.pending.stage === stage);
 }
 
 export function endDownload({ running }: DownloadsState, { path }: Download): void {
@@ -91,7 +91,7 @@ export function endDownload({ running }: DownloadsState, { path }: Download): vo
 }
 
 /** Discards a client's buffered index once its upload is accepted or rejected, or its connection closes. */
-export function forgetSentIndex({ sentIndexes }: DownloadsState, conn: ConnId): void {
+export function forgetSentIndex({ pushedIndexes: sentIndexes }: DownloadsState, conn: ConnId): void {
   sentIndexes.delete(conn);
 }
 

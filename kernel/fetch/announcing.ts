@@ -32,7 +32,7 @@ const HALF_TOLD_MS = 250;
 
 export type Announcements = {
   /** The block numbers to announce to each follower, in follower order. Empty if no announcement is due. */
-  readonly told: readonly (readonly number[])[];
+  readonly byFollower: readonly (readonly number[])[];
   /** The time when the next announcement is due, or null if every follower knows about every stored block. */
   readonly nextAt: MonoMs | null;
 };
@@ -47,29 +47,29 @@ export function announcements(
   isBusy: boolean,
   now: MonoMs,
 ): Announcements {
-  const { untold, halfTold, toldAt, neighbours } = download;
-  if (untold.length + halfTold.length === 0) return { told: [], nextAt: null };
+  const { unannounced: untold, partlyAnnounced: halfTold, announcedAt: toldAt, neighbours } = download;
+  if (untold.length + halfTold.length === 0) return { byFollower: [], nextAt: null };
   const isFew = halfTold.length === 0 && untold.length < FEW_BLOCKS;
   const slowMs = Math.floor(SLOW_SHARE * usualMs(download.sources, neighbours.all.keys()));
   const dueAt = (toldAt + Math.max(isFew ? FEW_MS : TOLD_MS, slowMs)) as MonoMs;
   const most = slowMs > FEW_MS ? SLOW_BLOCKS : TOLD_BLOCKS;
-  if (untold.length < most && now < dueAt) return { told: [], nextAt: dueAt };
-  if (halfTold.length === 0) download.allToldAt = now;
+  if (untold.length < most && now < dueAt) return { byFollower: [], nextAt: dueAt };
+  if (halfTold.length === 0) download.fullyAnnouncedAt = now;
   const few = fewOf(download);
-  const isSpread = !isBusy || few >= followers || now - download.allToldAt >= HALF_TOLD_MS;
+  const isSpread = !isBusy || few >= followers || now - download.fullyAnnouncedAt >= HALF_TOLD_MS;
   const isRare = (block: number): boolean => !isSpread && (neighbours.copies[block] ?? 0) === 0;
   const rare = untold.filter(isRare);
   const common = [...halfTold, ...untold].filter((block) => !isRare(block));
-  download.untold = [];
-  download.halfTold = [...halfTold.filter(isRare), ...rare];
-  download.toldAt = now;
+  download.unannounced = [];
+  download.partlyAnnounced = [...halfTold.filter(isRare), ...rare];
+  download.announcedAt = now;
   // Blocks that will be requested in one batch are announced to the same followers.
   const together = download.index === null ? 1 : togetherOf(download.index);
   const told = Array.from({ length: followers }, (_, at) => [
     ...common,
     ...rare.filter((block) => (Math.floor(block / together) + at) % followers < few),
   ]);
-  return { told, nextAt: download.halfTold.length === 0 ? null : ((now + TOLD_MS) as MonoMs) };
+  return { byFollower: told, nextAt: download.partlyAnnounced.length === 0 ? null : ((now + TOLD_MS) as MonoMs) };
 }
 
 /**

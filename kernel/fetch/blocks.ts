@@ -49,7 +49,7 @@ const ANSWER_MS_MIN = 0.2;
 const ANSWER_SHARE = 0.2;
 
 type Asked = Extract<AskPurpose, { kind: "blocks" }>;
-type Part = { readonly block: number; readonly place: BlockPlace; readonly start: number };
+type Part = { readonly block: number; readonly location: BlockPlace; readonly start: number };
 
 /**
  * Requests the block in slot `first`, batched with the wanted blocks that follow it in its slice.
@@ -128,14 +128,14 @@ export function requestFor(
   assert(index !== null, "blocks are only requested once the index is loaded");
   const { holder } = source;
   const blocks = together.map((slot) => download.blocks[slot] ?? 0);
-  const hasOther = source.singly && source.mask === null;
-  const isNumbered = blocks.length > 1 || (!source.client && !hasOther && view.takesMany(holder));
+  const hasOther = source.needsSingleRequests && source.mask === null;
+  const isNumbered = blocks.length > 1 || (!source.client && !hasOther && view.supportsBatches(holder));
   const bytes = blocks.reduce((sum, block) => sum + placeOfBlock(index, block).length, 0);
   const share = sharesOf(bytes);
   if (source.inflight === 0) source.busySince = view.now;
   source.inflight += share;
-  if (!source.client) download.onWay += share;
-  const purpose: Asked = { kind: "blocks", holder, blocks, share, bytes, isNumbered, askedAt: view.now };
+  if (!source.client) download.peerBlocksInFlight += share;
+  const purpose: Asked = { kind: "blocks", holder, blocks, creditUnits: share, bytes, isNumbered, sentAt: view.now };
   const request: Request = isNumbered
     ? { type: "GetBlocks", image: index.image, path, blocks }
     : questionOfOne(index, path, blocks[0] ?? 0);
@@ -152,7 +152,7 @@ function questionOfOne(index: PackedIndex, path: Download["path"], block: number
 export function ended(download: Download, source: Source, share: number): void {
   const before = source.inflight;
   source.inflight = Math.max(0, before - share);
-  if (!source.client) download.onWay -= before - source.inflight;
+  if (!source.client) download.peerBlocksInFlight -= before - source.inflight;
 }
 
 function sharesOf(bytes: number): number {
@@ -171,12 +171,12 @@ export function blocksCame(
   view: FetchView,
   out: FetchOut[],
 ): void {
-  const { holder, blocks, share } = asked;
+  const { holder, blocks, creditUnits: share } = asked;
   const source = download.sources.get(holder);
   if (source !== undefined) {
     ended(download, source, share);
-    const ms = Math.max(ANSWER_MS_MIN, view.now - asked.askedAt);
-    source.answerMs += (ms - source.answerMs) * ANSWER_SHARE;
+    const ms = Math.max(ANSWER_MS_MIN, view.now - asked.sentAt);
+    source.responseMs += (ms - source.responseMs) * ANSWER_SHARE;
     answerTimed(download.speed, source, data.length, view);
   }
   const { index, slots, phase } = download;
@@ -190,7 +190,7 @@ export function blocksCame(
       continue;
     }
     const place = placeOfBlock(index, block);
-    parts.push({ block, place, start: end });
+    parts.push({ block, location: place, start: end });
     end += place.length;
   }
   // Reject data of the wrong length. A signed index can list the hash of a block that does not fit its position in the
@@ -202,7 +202,7 @@ export function blocksCame(
   if (lacking.length > 0) {
     for (const block of lacking) lacksBlock(download.neighbours, holder, block);
     giveBack(download, slots, lacking, holder);
-    if (source?.client === true) source.singly = true;
+    if (source?.client === true) source.needsSingleRequests = true;
     else sourceFailed(download.sources, holder, view, source?.mask === MASK_WHOLE ? "refusal" : "not_yet");
   }
   write(download, index, slots, { holder, parts, data }, out);
@@ -255,9 +255,9 @@ function write(
 }
 
 function joined(parts: readonly Part[], data: Uint8Array): Uint8Array {
-  const bytes = new Uint8Array(parts.reduce((sum, { place }) => sum + place.length, 0));
+  const bytes = new Uint8Array(parts.reduce((sum, { location: place }) => sum + place.length, 0));
   let end = 0;
-  for (const { place, start } of parts) {
+  for (const { location: place, start } of parts) {
     bytes.set(data.subarray(start, start + place.length), end);
     end += place.length;
   }
@@ -271,11 +271,11 @@ function requestOf(
   bytes: Uint8Array,
 ): DiskRequest {
   const place = placeOf(download);
-  const { image, stage } = download.promised;
+  const { image, stage } = download.pending;
   const [first] = parts;
   assert(first !== undefined, "a write request contains at least one block");
   if (parts.length === 1) {
-    const { entry, offset } = first.place;
+    const { entry, offset } = first.location;
     const hash = hashOfBlock(index, first.block);
     return { kind: "write_block", place, image, stage, file: pathOf(index, entry), offset, hash, bytes };
   }
@@ -320,7 +320,7 @@ export function blocksWritten(
  */
 function refused(download: Download, holder: Holder, view: FetchView, out: FetchOut[]): void {
   const source = download.sources.get(holder);
-  const isLegacyPeer = source !== undefined && !source.client && !source.announces && !view.takesMany(holder);
+  const isLegacyPeer = source !== undefined && !source.client && !source.announces && !view.supportsBatches(holder);
   if (isLegacyPeer && source.mask !== MASK_WHOLE)
     return sourceFailed(download.sources, holder, view, "not_yet");
   out.push(logLine("block_refused", { path: download.path, holder }));
@@ -348,30 +348,30 @@ export function countStored(
     const block = download.blocks[slot] ?? 0;
     blocks.push(block);
     download.stored[block >> 3] = (download.stored[block >> 3] ?? 0) | (1 << (block & 7));
-    download.untold.push(block);
+    download.unannounced.push(block);
   }
   if (blocks.length === 0) return blocks;
-  download.lastGoodAt = view.now;
+  download.lastProgressAt = view.now;
   download.idleMs = 0;
   download.arrivals += 1;
   // Restart the source-lost timer, because the servers may still be able to complete the image among themselves.
-  if (download.aloneSince !== null) download.aloneSince = view.now;
+  if (download.sourceLostSince !== null) download.sourceLostSince = view.now;
   if (isSliceDone) out.push({ kind: "progress", download });
   return blocks;
 }
 
 /** Queues a newly fetched block to be copied to the other positions in the image that have the same content. */
-export function repeatFrom({ repeats }: Download, block: number): void {
+export function repeatFrom({ duplicates: repeats }: Download, block: number): void {
   const { rings, due } = repeats;
   if (rings.length > 0 && rings[block] !== block) due.push(block);
 }
 
 /** Rewinds the scheduler's search positions, so that a requeued block can be requested from any source again. */
-export function wantAgain({ index, neighbours, sources, border }: Download, block: number): void {
+export function wantAgain({ index, neighbours, sources, crossZone: border }: Download, block: number): void {
   lookAnew(neighbours);
   if (index === null) return;
   wantAcross(border, index, block);
   for (const source of sources.values())
-    if (source.client && source.askFrom > 0)
-      source.askFrom = Math.min(source.askFrom, placeInPart(piecesOf(index, source.part), block));
+    if (source.client && source.scanPosition > 0)
+      source.scanPosition = Math.min(source.scanPosition, placeInPart(piecesOf(index, source.part), block));
 }

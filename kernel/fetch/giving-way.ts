@@ -32,7 +32,7 @@ export function giveWay(downloads: readonly Download[], now: MonoMs): void {
     const { slots } = download;
     if (slots === null) continue;
     const isLarger = lackingIn(download) > LARGER * Math.max(CREDIT_UNIT_BYTES, fewest);
-    slots.onWayBytesMax = isLarger ? LITTLE_BYTES : ON_WAY_BYTES_MAX;
+    slots.inFlightBytesMax = isLarger ? LITTLE_BYTES : ON_WAY_BYTES_MAX;
   }
 }
 
@@ -44,7 +44,7 @@ const WAITING: readonly Download["phase"]["kind"][] = [
   "committing",
 ];
 
-function isArriving({ phase, lastGoodAt }: Download, now: MonoMs): boolean {
+function isArriving({ phase, lastProgressAt: lastGoodAt }: Download, now: MonoMs): boolean {
   return !WAITING.includes(phase.kind) && now - lastGoodAt < IDLE_MS;
 }
 

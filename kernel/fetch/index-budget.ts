@@ -30,7 +30,7 @@ export function shareBudget(downloads: Iterable<Download>, view: FetchView): rea
   if (waiting.length === 0) return out;
   const { limits, now } = view;
   const isGiving = (each: Download) => each.phase.kind === "blocks" && isIdle(each, now - limits.requestMs);
-  const idle = all.filter(isGiving).toSorted((a, b) => b.lastGoodAt - a.lastGoodAt);
+  const idle = all.filter(isGiving).toSorted((a, b) => b.lastProgressAt - a.lastProgressAt);
   let { sum, largest } = roomOf(all.filter((each) => !isGiving(each)));
   for (const next of waiting.toReversed().toSorted((a, b) => a.idleMs - b.idleMs)) {
     const { indexBytes } = next;

@@ -53,12 +53,12 @@ export function createMoved(): Moved {
   return {
     files: [],
     sums: new Map(),
-    forOthers: [],
-    asked: null,
+    peerRanges: [],
+    pendingRequest: null,
     searching: null,
-    rests: new Map(),
+    backoffUntil: new Map(),
     since: 0 as MonoMs,
-    isOver: false,
+    isAbandoned: false,
   };
 }
 
@@ -66,7 +66,7 @@ export function createMoved(): Moved {
  * Defers every block that an older version of its file may contain. Must be called whenever the slots are recreated.
  */
 export function openMoved(download: Download, slots: Slots, index: PackedIndex, now: MonoMs): void {
-  const { moved } = download;
+  const { deltaTransfer: moved } = download;
   moved.searching = null;
   moved.since = now;
   for (const { block } of moved.files)
@@ -81,7 +81,7 @@ function endOfFile(index: PackedIndex, block: number): number {
  * Returns true if blocks are deferred for a local search, in which case having no request in flight does not indicate a
  * stall.
  */
-export function isMoving({ moved }: Download): boolean {
+export function isMoving({ deltaTransfer: moved }: Download): boolean {
   return moved.files.length > 0;
 }
 
@@ -93,12 +93,12 @@ export function planMoved(
   view: FetchView,
   out: FetchOut[],
 ): void {
-  const { moved } = download;
-  if (moved.asked !== null || moved.searching !== null) return;
+  const { deltaTransfer: moved } = download;
+  if (moved.pendingRequest !== null || moved.searching !== null) return;
   const [file] = moved.files;
   const lacking = file === undefined ? [] : rangesOf(download, index, file.block).filter(isLacking);
   if (file !== undefined && lacking.length === 0) return search(download, slots, index, file, view, out);
-  const range = lacking[0] ?? moved.forOthers.find(isLacking);
+  const range = lacking[0] ?? moved.peerRanges.find(isLacking);
   if (range === undefined) return;
   const source = holderOf(download, view);
   if (source === null) {
@@ -106,7 +106,7 @@ export function planMoved(
     return;
   }
   const { holder } = source;
-  moved.asked = { holder, range };
+  moved.pendingRequest = { holder, range };
   const request: Request = { type: "GetSums", image: index.image, path: download.path, block: range };
   out.push({ kind: "ask", download, purpose: { kind: "sums", holder, range }, request });
 
@@ -135,9 +135,9 @@ function rangesOf(download: Download, index: PackedIndex, first: number): readon
  * Chooses a source for weak checksums, preferring clients and servers with the whole image because they can compute
  * them.
  */
-function holderOf({ sources, moved }: Download, view: FetchView): Source | null {
+function holderOf({ sources, deltaTransfer: moved }: Download, view: FetchView): Source | null {
   const able = [...sources.values()].filter(
-    ({ holder }) => view.givesSums(holder) && view.now >= (moved.rests.get(holder) ?? 0),
+    ({ holder }) => view.supportsChecksums(holder) && view.now >= (moved.backoffUntil.get(holder) ?? 0),
   );
   return able.find(canCompute) ?? able[0] ?? null;
 }
@@ -146,9 +146,9 @@ function canCompute({ client, mask }: Source): boolean {
   return client || mask === MASK_WHOLE;
 }
 
-function isHopeless({ sources, moved }: Download, view: FetchView): boolean {
+function isHopeless({ sources, deltaTransfer: moved }: Download, view: FetchView): boolean {
   const waited = view.now - moved.since;
-  const mayGive = (holder: Holder): boolean => view.givesSums(holder) && moved.rests.get(holder) !== Infinity;
+  const mayGive = (holder: Holder): boolean => view.supportsChecksums(holder) && moved.backoffUntil.get(holder) !== Infinity;
   const isAlone = ![...sources.values()].some(({ holder }) => mayGive(holder));
   return waited >= (isAlone ? ALONE_MS : PATIENCE_MS) || hasOldClient(sources, view);
 }
@@ -156,7 +156,7 @@ function isHopeless({ sources, moved }: Download, view: FetchView): boolean {
 /** Returns true if the uploader does not support weak checksums and no other source can compute them. */
 function hasOldClient(sources: Download["sources"], view: FetchView): boolean {
   const able = [...sources.values()].filter(canCompute);
-  return able.some(({ client }) => client) && !able.some(({ holder }) => view.givesSums(holder));
+  return able.some(({ client }) => client) && !able.some(({ holder }) => view.supportsChecksums(holder));
 }
 
 function isRange(index: PackedIndex, block: number): boolean {
@@ -169,14 +169,14 @@ function isRange(index: PackedIndex, block: number): boolean {
  * get them, or "none".
  */
 export function sumsFor(download: Download, range: number, view: FetchView): Uint8Array | "coming" | "none" {
-  const { moved, sources, index } = download;
+  const { deltaTransfer: moved, sources, index } = download;
   const known = moved.sums.get(range);
   if (known !== undefined) return known;
-  if (moved.isOver || hasOldClient(sources, view)) return "none";
+  if (moved.isAbandoned || hasOldClient(sources, view)) return "none";
   if (index === null) return "coming";
-  if (!isRange(index, range) || moved.sums.size + moved.forOthers.length >= KEPT_MAX) return "none";
-  if (!moved.forOthers.includes(range) && moved.forOthers.length < FOR_OTHERS_MAX)
-    moved.forOthers.push(range);
+  if (!isRange(index, range) || moved.sums.size + moved.peerRanges.length >= KEPT_MAX) return "none";
+  if (!moved.peerRanges.includes(range) && moved.peerRanges.length < FOR_OTHERS_MAX)
+    moved.peerRanges.push(range);
   return "coming";
 }
 
@@ -191,17 +191,17 @@ export function sumsCame(
   isComing: boolean,
   view: FetchView,
 ): void {
-  const { moved, index, slots } = download;
-  moved.asked = null;
-  moved.rests.set(holder, (view.now + AGAIN_MS) as MonoMs);
+  const { deltaTransfer: moved, index, slots } = download;
+  moved.pendingRequest = null;
+  moved.backoffUntil.set(holder, (view.now + AGAIN_MS) as MonoMs);
   if (index === null || range >= index.blockCount) return;
   const count = Math.min(SUMS_BLOCKS, endOfFile(index, range) - range);
   if (data?.length === count * SUM_BYTES) {
     moved.sums.set(range, data.slice());
-    moved.forOthers = moved.forOthers.filter((each) => each !== range);
+    moved.peerRanges = moved.peerRanges.filter((each) => each !== range);
     moved.since = view.now;
-    moved.rests.delete(holder);
-  } else if (data !== null) moved.rests.set(holder, Infinity as MonoMs);
+    moved.backoffUntil.delete(holder);
+  } else if (data !== null) moved.backoffUntil.set(holder, Infinity as MonoMs);
   else if (!isComing && slots !== null) giveUp(download, slots);
 }
 
@@ -211,14 +211,14 @@ export function sumsCame(
  */
 export function sumsFailed(download: Download, holder: Holder, isRefused: boolean, view: FetchView): void {
   const until = isRefused ? Infinity : view.now + view.limits.retryMs;
-  download.moved.asked = null;
-  download.moved.rests.set(holder, until as MonoMs);
+  download.deltaTransfer.pendingRequest = null;
+  download.deltaTransfer.backoffUntil.set(holder, until as MonoMs);
 }
 
 /** Abandons the search for shifted blocks, so that the deferred blocks are downloaded normally. */
 function giveUp(download: Download, slots: Slots): void {
-  const { moved, index } = download;
-  moved.isOver = true;
+  const { deltaTransfer: moved, index } = download;
+  moved.isAbandoned = true;
   const files = moved.files.splice(0);
   if (index === null) return;
   for (const { block } of files)
@@ -236,7 +236,7 @@ function search(
   { limits: { sampledAfterBytes } }: FetchView,
   out: FetchOut[],
 ): void {
-  const { moved, promised } = download;
+  const { deltaTransfer: moved, pending: promised } = download;
   const op = (download.writes + 1) as OpId;
   download.writes += 1;
   moved.searching = op;
@@ -282,7 +282,7 @@ export function searched(
   view: FetchView,
   out: FetchOut[],
 ): boolean {
-  const { slots, index, moved, phase } = download;
+  const { slots, index, deltaTransfer: moved, phase } = download;
   if (slots === null || index === null || phase.kind !== "blocks" || moved.searching !== op) return true;
   moved.searching = null;
   moved.since = view.now;
@@ -292,12 +292,12 @@ export function searched(
     const at = (download.blocks[slot] ?? 0) - first;
     return ((found[at >> 3] ?? 0) & (1 << (at & 7))) !== 0;
   };
-  const { untold } = download;
-  download.untold = [];
+  const { unannounced: untold } = download;
+  download.unannounced = [];
   const blocks = countStored(download, slots, own.filter(isFound), op, view, out);
   if (blocks.length > TOLD_MAX) out.push({ kind: "stored_many", download });
   else untold.push(...blocks);
-  download.untold = untold;
+  download.unannounced = untold;
   for (const slot of own) if (!isFound(slot)) writeFailed(slots, slot, op);
   let bytes = 0;
   for (const block of blocks) bytes += placeOfBlock(index, block).length;

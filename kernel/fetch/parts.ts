@@ -44,9 +44,9 @@ export type Pieces = {
   readonly count: number;
   /** Number of blocks in each piece. The last piece may be shorter. */
   readonly blocks: number;
-  /** The stride between consecutively visited pieces, modulo `count`. `back` is its modular inverse. */
-  readonly step: number;
-  readonly back: number;
+  /** The stride between consecutively visited pieces, modulo `count`. `inverseStride` is its modular inverse. */
+  readonly stride: number;
+  readonly inverseStride: number;
   readonly part: Part;
 };
 
@@ -59,7 +59,7 @@ export function piecesOf(index: PackedIndex, part: Part | null): Pieces {
   const count = Math.ceil(blockCount / blocks);
   for (let step = Math.max(1, Math.round(count * GOLDEN)); ; step++) {
     const back = inverseOf(step, count);
-    if (back !== null) return { count, blocks, step, back, part: part ?? ALL };
+    if (back !== null) return { count, blocks, stride: step, inverseStride: back, part: part ?? ALL };
   }
 }
 
@@ -75,7 +75,7 @@ function inverseOf(number: number, count: number): number | null {
 }
 
 /** Returns the first block of the piece at position `at` in this server's share, or null past the end of the share. */
-export function pieceAt({ count, blocks, step, part: { part, parts } }: Pieces, at: number): number | null {
+export function pieceAt({ count, blocks, stride: step, part: { part, parts } }: Pieces, at: number): number | null {
   const turn = at * parts + part;
   return turn < count ? ((turn * step) % count) * blocks : null;
 }
@@ -84,7 +84,7 @@ export function pieceAt({ count, blocks, step, part: { part, parts } }: Pieces, 
  * Returns the position of a block's piece within its share. For a block in another server's share, this is the nearest
  * equivalent position in ours.
  */
-export function placeInPart({ count, blocks, back, part }: Pieces, block: number): number {
+export function placeInPart({ count, blocks, inverseStride: back, part }: Pieces, block: number): number {
   const turn = (Math.floor(block / blocks) * back) % count;
   return Math.floor(turn / part.parts);
 }

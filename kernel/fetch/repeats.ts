@@ -36,7 +36,7 @@ export function createRepeats(): Repeats {
 
 /** Defers every block that can be copied from an identical block. Must be called whenever the slots are recreated. */
 export function openRepeats(download: Download, slots: Slots): void {
-  const { repeats, blocks } = download;
+  const { duplicates: repeats, blocks } = download;
   const { rings } = repeats;
   Object.assign(repeats, { due: [], at: 0, next: null });
   repeats.running.clear();
@@ -61,7 +61,7 @@ type Copy = { readonly from: number; readonly to: number[] };
 
 /** Issues disk requests that copy stored blocks to the positions of their duplicates. */
 export function planRepeats(download: Download, slots: Slots, index: PackedIndex, out: FetchOut[]): void {
-  const { running } = download.repeats;
+  const { running } = download.duplicates;
   while (running.size < REPEATS_AT_ONCE) {
     const op = (download.writes + 1) as OpId;
     const copies = nextCopies(download, slots, op);
@@ -81,7 +81,7 @@ export function planRepeats(download: Download, slots: Slots, index: PackedIndex
     const request = {
       kind: "repeat_blocks",
       place: { path: download.path, root: download.directory.root },
-      stage: download.promised.stage,
+      stage: download.pending.stage,
       hashes: hashesOfBlocks(index, from),
       counts: copies.map(({ to }) => to.length),
       to: { files, offsets },
@@ -91,15 +91,15 @@ export function planRepeats(download: Download, slots: Slots, index: PackedIndex
   }
 }
 
-function partsOf(index: PackedIndex, blocks: readonly number[]): readonly { readonly place: BlockPlace }[] {
-  return blocks.map((block) => ({ place: placeOfBlock(index, block) }));
+function partsOf(index: PackedIndex, blocks: readonly number[]): readonly { readonly location: BlockPlace }[] {
+  return blocks.map((block) => ({ location: placeOfBlock(index, block) }));
 }
 
 /**
  * Returns the next batch of duplicate blocks to copy within the stage, and marks their slots as being written by `op`.
  */
 function nextCopies(download: Download, slots: Slots, op: OpId): readonly Copy[] {
-  const { repeats } = download;
+  const { duplicates: repeats } = download;
   const { rings, due } = repeats;
   const copies: Copy[] = [];
   let count = 0;
@@ -130,7 +130,7 @@ export function blocksRepeated(
   out: FetchOut[],
 ): boolean {
   const { slots, index, phase } = download;
-  download.repeats.running.delete(op);
+  download.duplicates.running.delete(op);
   if (slots === null || index === null || phase.kind !== "blocks") return true;
   if (result.ok) {
     const blocks = countStored(download, slots, own, op, view, out);

@@ -64,11 +64,11 @@ export function answerTimed(speed: Speed, source: Source, bytes: number, { now, 
  * that delay is never recovered. A download is therefore split into at least `longRequestsMin` requests per server.
  */
 export function longBlocks(
-  { speed, asked, neighbours }: Download,
+  { speed, scheduler: asked, neighbours }: Download,
   slots: Slots,
   { limits }: FetchView,
 ): number {
-  const room = Math.min(limits.longInflightMax, slots.onWayBytesMax / CREDIT_UNIT_BYTES);
+  const room = Math.min(limits.longInflightMax, slots.inFlightBytesMax / CREDIT_UNIT_BYTES);
   const ofRoom = room / ON_WAY_REQUESTS / Math.max(1, asked.clients.length);
   const servers = Math.min(SERVERS_COUNTED_MAX, neighbours.all.size + 1);
   return Math.floor(
@@ -77,12 +77,12 @@ export function longBlocks(
 }
 
 /** Returns true if the source may receive long requests (see `longBlocks`). */
-export function takesLong({ holder, answerMs }: Source, view: FetchView): boolean {
-  return answerMs < SLOW_HOLDER_MS && view.answersLong(holder);
+export function takesLong({ holder, responseMs: answerMs }: Source, view: FetchView): boolean {
+  return answerMs < SLOW_HOLDER_MS && view.supportsLongResponses(holder);
 }
 
 /** Returns the maximum number of bytes that a download may have requested but not yet written. */
 export function onWayBytesMax(download: Download, slots: Slots, view: FetchView): number {
   const blocks = Math.max(view.limits.blocksInflightMax, ON_WAY_REQUESTS * longBlocks(download, slots, view));
-  return Math.min(slots.onWayBytesMax, blocks * CREDIT_UNIT_BYTES);
+  return Math.min(slots.inFlightBytesMax, blocks * CREDIT_UNIT_BYTES);
 }

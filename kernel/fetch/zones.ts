@@ -20,19 +20,19 @@ export type Border = {
   /** The share of the image that this server fetches from other zones, or null if there is only one zone. */
   part: Part | null;
   /** Scan position in the cross-zone share: earlier pieces have no wanted blocks. */
-  askFrom: number;
-  openUntil: MonoMs;
+  scanPosition: number;
+  unrestrictedUntil: MonoMs;
 };
 
 export function createBorder(): Border {
-  return { part: null, askFrom: 0, openUntil: 0 as MonoMs };
+  return { part: null, scanPosition: 0, unrestrictedUntil: 0 as MonoMs };
 }
 
 /** Updates this server's cross-zone share after another server has joined or left the zone. */
 export function setPart(border: Border, part: Part | null): void {
   if (border.part?.part === part?.part && border.part?.parts === part?.parts) return;
   border.part = part;
-  border.askFrom = 0;
+  border.scanPosition = 0;
 }
 
 type Member = { readonly machine: MachineId; readonly zone: string | null };
@@ -72,14 +72,14 @@ export function piecesAcross({ part }: Border, index: PackedIndex): Pieces | nul
 
 /** Rewinds the scan position, so that a requeued block can be requested from other zones again. */
 export function wantAcross(border: Border, index: PackedIndex, block: number): void {
-  if (border.part === null || border.askFrom === 0) return;
-  border.askFrom = Math.min(border.askFrom, placeInPart(piecesOf(index, border.part), block));
+  if (border.part === null || border.scanPosition === 0) return;
+  border.scanPosition = Math.min(border.scanPosition, placeInPart(piecesOf(index, border.part), block));
 }
 
 /**
  * Returns true if any block may be requested from other zones. A stall (`isStuck`) allows that for the next `OPEN_MS`.
  */
 export function isOpenAt(border: Border, isStuck: boolean, now: MonoMs): boolean {
-  if (isStuck) border.openUntil = (now + OPEN_MS) as MonoMs;
-  return now < border.openUntil;
+  if (isStuck) border.unrestrictedUntil = (now + OPEN_MS) as MonoMs;
+  return now < border.unrestrictedUntil;
 }

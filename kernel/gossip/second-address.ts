@@ -31,7 +31,7 @@ const NEWCOMER_MS = 60_000;
 const NOTHING = { type: "CompleteAck", path: "/-/-" as VPath } as const;
 
 /** Returns the peer list entry for a packet's source address, which may be the listed address or an alias. */
-export function placeAt({ listed, others }: View, from: Address): ListedAddress | null {
+export function placeAt({ listed, aliases: others }: View, from: Address): ListedAddress | null {
   return listed.get(from) ?? others.get(from) ?? null;
 }
 
@@ -40,17 +40,17 @@ export function placeAt({ listed, others }: View, from: Address): ListedAddress 
  * sends that.
  */
 export function askPlace(view: View, place: ListedAddress, now: MonoMs, prng: Prng, out: Effect[]): void {
-  if (place.tokenAt !== null && now - place.tokenAt < ASK_MS) return;
+  if (place.nonceSentAt !== null && now - place.nonceSentAt < ASK_MS) return;
   const ask = newNumber(place, now, prng);
-  for (const [token, at] of view.numbers) if (now - at >= TOLD_MS) view.numbers.delete(token);
-  const answers = [...view.numbers.keys()];
+  for (const [token, at] of view.unlistedNonces) if (now - at >= TOLD_MS) view.unlistedNonces.delete(token);
+  const answers = [...view.unlistedNonces.keys()];
   send(view, place, { yourConfig: null, ask, ...(answers.length === 0 ? {} : { answers }) }, out);
 }
 
 function newNumber(place: ListedAddress, now: MonoMs, prng: Prng): string {
-  place.tokenAt = now;
-  place.token = [next(prng), next(prng)].map((word) => word.toString(16).padStart(8, "0")).join("");
-  return place.token;
+  place.nonceSentAt = now;
+  place.nonce = [next(prng), next(prng)].map((word) => word.toString(16).padStart(8, "0")).join("");
+  return place.nonce;
 }
 
 /** Sends the digest of our config list with a nonce. A peer that echoes the nonce has understood the digest. */
@@ -62,24 +62,24 @@ export function tellDigest(
   prng: Prng,
   out: Effect[],
 ): void {
-  send(view, place, { ask: place.token ?? newNumber(place, now, prng), config }, out);
+  send(view, place, { ask: place.nonce ?? newNumber(place, now, prng), config }, out);
 }
 
 /** Handles nonces echoed by a known peer. A match acknowledges the config digest that we sent. */
 export function answersHeard(place: ListedAddress, answers: readonly string[]): void {
-  if (place.token !== null && answers.includes(place.token)) place.owesNumber = false;
+  if (place.nonce !== null && answers.includes(place.nonce)) place.awaitsNonceEcho = false;
 }
 
 /** Echoes a nonce that came from a listed address or its alias, unless this round's budget is used up. */
 export function answerPlace(view: View, place: ListedAddress, token: string, out: Effect[]): void {
-  if (view.spare === 0) return;
-  view.spare -= 1;
+  if (view.unlistedBudget === 0) return;
+  view.unlistedBudget -= 1;
   send(view, place, { answers: [token] }, out);
 }
 
 function send(
   view: View,
-  { address: to, occupant }: ListedAddress,
+  { address: to, currentPeer: occupant }: ListedAddress,
   more: Partial<Pick<Packet, "yourConfig" | "ask" | "answers" | "config">>,
   out: Effect[],
 ): void {
@@ -89,7 +89,7 @@ function send(
 }
 
 /** Records a nonce from an unlisted address, so that we echo it to the listed addresses that have not responded. */
-export function numberHeard({ numbers }: View, token: string, now: MonoMs): void {
+export function numberHeard({ unlistedNonces: numbers }: View, token: string, now: MonoMs): void {
   setNewest(numbers, token, now, TOLD_MAX);
 }
 
@@ -99,14 +99,14 @@ export function numberHeard({ numbers }: View, token: string, now: MonoMs): void
  */
 export function confirmOther(view: View, answers: readonly string[], from: Address): ListedAddress | null {
   for (const place of view.listed.values()) {
-    if (place.token === null || !answers.includes(place.token)) continue;
-    place.token = null;
-    place.owesNumber = false;
-    const own = [...view.others].filter(([, each]) => each === place).map(([address]) => address);
+    if (place.nonce === null || !answers.includes(place.nonce)) continue;
+    place.nonce = null;
+    place.awaitsNonceEcho = false;
+    const own = [...view.aliases].filter(([, each]) => each === place).map(([address]) => address);
     for (const address of own.slice(0, Math.max(0, own.length + 1 - ADDRESSES_MAX)))
-      view.others.delete(address);
-    view.others.set(from, place);
-    view.newcomers.delete(from);
+      view.aliases.delete(address);
+    view.aliases.set(from, place);
+    view.unlistedSenders.delete(from);
     view.hosts = null;
     return place;
   }
@@ -114,12 +114,12 @@ export function confirmOther(view: View, answers: readonly string[], from: Addre
 }
 
 /** Records a server that sends from an unlisted address, so that it can be reported to the operator. */
-export function newcomerHeard({ newcomers }: View, from: Address, now: MonoMs): void {
+export function newcomerHeard({ unlistedSenders: newcomers }: View, from: Address, now: MonoMs): void {
   setNewest(newcomers, from, now, NEWCOMERS_MAX);
 }
 
 /** Returns the unlisted addresses from which servers have sent packets in the last minute. */
-export function newcomersOf({ newcomers }: View, now: MonoMs): readonly Address[] {
+export function newcomersOf({ unlistedSenders: newcomers }: View, now: MonoMs): readonly Address[] {
   return [...newcomers]
     .filter(([, at]) => now - at < NEWCOMER_MS)
     .map(([address]) => address)

@@ -9,7 +9,7 @@ export type GossipState = {
   readonly view: View;
   readonly rounds: RoundState;
   /** The last message from an idle peer whose digests all matched ours, cached so that repeats can be skipped. */
-  agreed: GossipMessage | null;
+  lastMatchingMessage: GossipMessage | null;
   /** Images that were recently abandoned or removed here, and until when we advertise that. */
   readonly deleted: { readonly path: VPath; readonly image: ImageId; readonly until: MonoMs }[];
 };
@@ -18,7 +18,7 @@ export type GossipState = {
 const DELETED_MS = 300_000;
 
 export function createGossip({ machine, limits }: Config, now: Now): GossipState {
-  return { view: createView(machine, limits), rounds: createRounds(now.mono), agreed: null, deleted: [] };
+  return { view: createView(machine, limits), rounds: createRounds(now.mono), lastMatchingMessage: null, deleted: [] };
 }
 
 export function tellDeleted({ deleted }: GossipState, path: VPath, image: ImageId, now: Now): void {
@@ -45,7 +45,7 @@ export function roundSoon({ rounds }: GossipState, now: Now): void {
 export function leaveRoom({ view, rounds }: GossipState, sealBytes: number): void {
   if (view.sealBytes === sealBytes) return;
   view.sealBytes = sealBytes;
-  rounds.said = { messages: [], zone: null, packets: new Map() };
+  rounds.lastRound = { messages: [], zone: null, packets: new Map() };
   rounds.config = { paths: new Set(), digest: null, packets: new Map() };
 }
 
@@ -54,10 +54,10 @@ export function leaveRoom({ view, rounds }: GossipState, sealBytes: number): voi
  * changes.
  */
 export function agree(gossip: GossipState, message: GossipMessage | null): void {
-  gossip.agreed = message;
+  gossip.lastMatchingMessage = message;
 }
 
 export function beginRound({ view, rounds }: GossipState, now: Now, { gossipIntervalMs }: Limits): void {
-  view.spare = SPARE;
+  view.unlistedBudget = SPARE;
   rounds.nextAt = (now.mono + gossipIntervalMs) as MonoMs;
 }

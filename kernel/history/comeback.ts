@@ -25,7 +25,7 @@ export function withKept(node: NodeState, path: VPath, request: DiskRequest): Di
   const all = keptAt(node.history, path);
   const kept = all.find(({ version }) => version.image === request.image)?.stage;
   if (kept === undefined) return request;
-  const old = node.chores.oldTrees.filter((each) => each.path === path);
+  const old = node.gc.oldTrees.filter((each) => each.path === path);
   const hidden = [...[...all, ...old].map(({ stage }) => stage), ...sparesAt(node, path)];
   if (request.kind === "prepare_stage")
     return { ...request, kept, hidden, ...(mayLinkUnread(node, path) ? { isKeptTrusted: true } : {}) };

@@ -54,12 +54,12 @@ export function reclaimableCounted(
 }
 
 /** Discards the reclaimable-space estimates of stages that are no longer waiting for space. */
-export function pruneEstimates({ history, chores }: NodeState): void {
+export function pruneEstimates({ history, gc: chores }: NodeState): void {
   for (const stage of history.estimates.keys())
-    if (!chores.room.awaited.has(stage)) history.estimates.delete(stage);
+    if (!chores.space.awaitingMeasurement.has(stage)) history.estimates.delete(stage);
 }
 
-function isDeletingIn({ life }: NodeState, root: RootName): boolean {
+function isDeletingIn({ runtime: life }: NodeState, root: RootName): boolean {
   return [...life.operations.waiting.values()].some(
     (each) => each.kind === "cleanup" && each.request.place.root === root,
   );

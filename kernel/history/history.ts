@@ -33,7 +33,7 @@ import type { DiskResult, KeptTree } from "../storage/request.ts";
 import { type HistoryWaiting, type KeptVersion, keptAt, putKept } from "./state.ts";
 
 /** Retains the version that a commit has just replaced. Must be called while the catalog still holds that version. */
-export function keepReplaced(node: NodeState, { path, directory, promised }: Download): void {
+export function keepReplaced(node: NodeState, { path, directory, pending: promised }: Download): void {
   const isBack = ({ version }: KeptVersion): boolean => version.image === promised.image;
   const comesBack = keptAt(node.history, path).some(isBack);
   if (comesBack) {
@@ -43,8 +43,8 @@ export function keepReplaced(node: NodeState, { path, directory, promised }: Dow
   const { committed } = getEntry(node.catalog, path);
   // The replaced tree may hold a different image: one whose commit failed after the switch, or one restored from a
   // backup.
-  const isSure = !node.chores.perhapsHere.has(path) && !node.scrub.unidentified.has(path);
-  const isThere = committed !== null && !rareAt(node.catalog.rare, path).isMissing;
+  const isSure = !node.gc.uncertainCommits.has(path) && !node.scrub.unidentified.has(path);
+  const isThere = committed !== null && !rareAt(node.catalog.sparse, path).isMissing;
   if (isThere && isSure && committed.image !== promised.image) {
     // A failed canary version counts as rolled back even if a newer upload, and not the pre-signed rollback, replaces
     // it.
@@ -61,7 +61,7 @@ export function keepReplaced(node: NodeState, { path, directory, promised }: Dow
  * Retains a version that was rolled back while held for a canary release, or rejected by the `check` hook. Its tree is
  * complete and unmodified, so it can be released again without its uploader.
  */
-export function keepUnreleased(node: NodeState, { path, directory, promised, phase }: Download): void {
+export function keepUnreleased(node: NodeState, { path, directory, pending: promised, phase }: Download): void {
   const { committed } = getEntry(node.catalog, path);
   if (phase.kind !== "held" || phase.isTouched || committed?.image === promised.image) return;
   const { stage, mode: _, ...version } = promised;
@@ -77,7 +77,7 @@ export function keepUnreleased(node: NodeState, { path, directory, promised, pha
  */
 export function keepAfterCheck(node: NodeState, download: Download): void {
   const isRollback = keptAt(node.history, download.path).some(
-    ({ version, isTakenBack }) => version.image === download.promised.image && !isTakenBack,
+    ({ version, isTakenBack }) => version.image === download.pending.image && !isTakenBack,
   );
   if (!isRollback) keepUnreleased(node, download);
 }
@@ -132,8 +132,8 @@ export function takeKept(node: NodeState, trees: readonly KeptTree[]): void {
  * changed.
  */
 export function limitVersions(node: NodeState): void {
-  const paths = [...node.history.kept.keys()].toSorted(compareVPath);
-  const mayLower = node.now.mono >= node.history.lowerFrom;
+  const paths = [...node.history.retained.keys()].toSorted(compareVPath);
+  const mayLower = node.now.mono >= node.history.enforceLimitsFrom;
   for (const path of mayLower ? paths : []) limit(node, path, getEntry(node.catalog, path).committed);
   for (const directory of node.config.directories) if (directory.autoClean) limitBases(node, directory);
 }
@@ -176,7 +176,7 @@ export function dropVersions(
 
 /** Forgets the retained versions of a directory that is no longer served. They stay on the disk, like its images. */
 export function forgetVersions(node: NodeState, key: string): void {
-  for (const path of node.history.kept.keys()) if (keyOf(path) === key) putKept(node.history, path, []);
+  for (const path of node.history.retained.keys()) if (keyOf(path) === key) putKept(node.history, path, []);
 }
 
 /**
@@ -201,7 +201,7 @@ export function freeUnretained(node: NodeState, root: RootName | null): boolean 
 export function evictableVersions(node: NodeState, root: RootName | null): readonly Placed[] {
   // A rollback that needs space for copies must not evict the version that it is restoring.
   const isRestored = ({ path, version }: Placed): boolean =>
-    node.downloads.running.get(path)?.promised.image === version.image;
+    node.downloads.running.get(path)?.pending.image === version.image;
   return placedIn(node, (each) => isInRoot(each.directory, root) && !isRestored(each));
 }
 
@@ -223,7 +223,7 @@ type Placed = KeptVersion & { readonly path: VPath };
 
 /** Returns the matching retained versions in eviction order: rolled-back versions first, then the oldest. */
 function placedIn({ history }: NodeState, isMeant: (kept: Placed) => boolean): readonly Placed[] {
-  return [...history.kept]
+  return [...history.retained]
     .flatMap(([path, versions]) => versions.map((each): Placed => ({ path, ...each })))
     .filter(isMeant)
     .toSorted((a, b) => compareKept(b, a) || compareVPath(a.path, b.path));
@@ -254,7 +254,7 @@ function limit(
   present: Pick<Version, "timestamp" | "image" | "first"> | null,
 ): void {
   const max = versionsMax(node, path, present);
-  if (max === 0 && node.now.mono < node.history.lowerFrom) return;
+  if (max === 0 && node.now.mono < node.history.enforceLimitsFrom) return;
   const all = keptAt(node.history, path).toSorted(compareKept);
   const staying = all.slice(0, max);
   const lastBack = all.find(({ isTakenBack }) => isTakenBack);

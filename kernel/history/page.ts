@@ -49,7 +49,7 @@ export function historyPage(node: NodeState, text: string): HistoryPage | null {
   if (path === undefined || directory?.numLevels !== levelOf(path)) return null;
   const { committed } = getEntry(node.catalog, path);
   const refused = refusedAt(node, path);
-  const isHere = committed !== null && !rareAt(node.catalog.rare, path).isMissing;
+  const isHere = committed !== null && !rareAt(node.catalog.sparse, path).isMissing;
   return {
     path,
     keep_versions: settingsOf(node.config.settings, directory.key).keepVersions,

@@ -5,11 +5,11 @@ import type { ImageId, MonoMs, Now, VPath } from "../ids.ts";
 
 export type HistoryState = {
   /** Retained versions of each path, newest first. Paths without retained versions have no entry. */
-  readonly kept: Map<VPath, readonly KeptVersion[]>;
+  readonly retained: Map<VPath, readonly KeptVersion[]>;
   /** Number of paths that retain each image. Index garbage collection must keep these images' indexes. */
   readonly uses: Map<ImageId, number>;
   /** A lowered `keep-versions` takes effect only after this time, since the settings file may be missing briefly. */
-  lowerFrom: MonoMs;
+  enforceLimitsFrom: MonoMs;
   /** Estimates of reclaimable space, keyed by the stage of the download that needs it (see `eviction.ts`). */
   readonly estimates: Map<string, ReclaimEstimate>;
 };
@@ -24,7 +24,7 @@ type ReclaimEstimate = {
 const LOWER_MS = 60_000;
 
 export function versionsWait({ history }: { readonly history: HistoryState }, now: Now): void {
-  history.lowerFrom = (now.mono + LOWER_MS) as MonoMs;
+  history.enforceLimitsFrom = (now.mono + LOWER_MS) as MonoMs;
 }
 
 export type KeptVersion = {
@@ -47,10 +47,10 @@ export type HistoryWaiting =
   | { readonly kind: "forget_version" };
 
 export function createHistory(): HistoryState {
-  return { kept: new Map(), uses: new Map(), lowerFrom: 0 as MonoMs, estimates: new Map() };
+  return { retained: new Map(), uses: new Map(), enforceLimitsFrom: 0 as MonoMs, estimates: new Map() };
 }
 
-export function keptAt({ kept }: HistoryState, path: VPath): readonly KeptVersion[] {
+export function keptAt({ retained: kept }: HistoryState, path: VPath): readonly KeptVersion[] {
   return kept.get(path) ?? [];
 }
 
@@ -61,8 +61,8 @@ export function isKept(state: HistoryState, path: VPath, stage: string): boolean
 export function putKept(state: HistoryState, path: VPath, versions: readonly KeptVersion[]): void {
   for (const { version } of keptAt(state, path)) count(state, version.image, -1);
   for (const { version } of versions) count(state, version.image, 1);
-  if (versions.length === 0) state.kept.delete(path);
-  else state.kept.set(path, versions);
+  if (versions.length === 0) state.retained.delete(path);
+  else state.retained.set(path, versions);
 }
 
 function count({ uses }: HistoryState, image: ImageId, by: number): void {

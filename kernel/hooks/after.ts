@@ -19,11 +19,11 @@ import { tellTrouble, wordsOf } from "./trouble.ts";
 
 export const AFTER: Handler<"after"> = {
   // If the tree was missing at startup, the hook stays pending. The commit that restores the tree queues it again.
-  subjectOf: ({ catalog }, due) =>
-    isSame(getEntry(catalog, due.path).committed, due) && !rareAt(catalog.rare, due.path).isMissing
+  targetOf: ({ catalog }, due) =>
+    isSame(getEntry(catalog, due.path).committed, due) && !rareAt(catalog.sparse, due.path).isMissing
       ? { image: due.image, old: due.old, stage: null }
       : null,
-  ended: afterEnded,
+  onFinish: afterEnded,
 };
 
 function afterEnded(node: NodeState, due: Due<"after">, end: HookEnd | null): void {
@@ -36,7 +36,7 @@ function afterEnded(node: NodeState, due: Due<"after">, end: HookEnd | null): vo
     keepReport(node, path, due, { ...before, after: isDone ? "done" : "failed", how, output });
     if (!isDone) trace(node, "hook_failed", { hook: "after", path, image, how, output });
   }
-  const { owed, refused } = node.hooks.marks.get(path) ?? NO_MARK;
+  const { owed, refused } = node.hooks.persisted.get(path) ?? NO_MARK;
   const mark = { owed: owed.filter((each) => !isSame(due, each)), refused, failed };
   const directory = directoryAt(node.config, path);
   assert(directory !== undefined, "the hooks of a removed directory were discarded");

@@ -21,27 +21,27 @@ import { tellRefusals } from "./telling.ts";
 import { refusedSentence, wordsOf } from "./trouble.ts";
 
 export const CHECK: Handler<"check"> = {
-  subjectOf(node, due) {
-    const image = downloadOf(node, due)?.promised.image;
+  targetOf(node, due) {
+    const image = downloadOf(node, due)?.pending.image;
     const old = getEntry(node.catalog, due.path).committed?.image ?? null;
     return image === undefined ? null : { image, old, stage: due.stage };
   },
   /** In a canary release, the `check` hook waits until the servers in earlier steps have succeeded. */
   mustWait(node, due) {
     const download = downloadOf(node, due);
-    return download !== null && !mayTake(node, due.path, download.promised);
+    return download !== null && !mayTake(node, due.path, download.pending);
   },
-  settle(node, due) {
+  tryResolve(node, due) {
     const download = downloadOf(node, due);
-    if (download === null || !isRefused(node, due.path, download.promised)) return false;
+    if (download === null || !isRefused(node, due.path, download.pending)) return false;
     giveUp(node, download, CHECK_REFUSED);
     return true;
   },
-  begins(node, due) {
+  onStart(node, due) {
     const download = downloadOf(node, due);
     if (download?.phase.kind === "held") download.phase = { ...download.phase, isTouched: true };
   },
-  ended(node, due, end) {
+  onFinish(node, due, end) {
     const download = downloadOf(node, due);
     if (download === null) return;
     if (end === null) goOn(node, download);
@@ -55,11 +55,11 @@ export function downloadOf(
   { path, stage }: Omit<Due<"check">, "kind">,
 ): Download | null {
   const download = downloads.running.get(path);
-  return download?.phase.kind === "held" && download.promised.stage === stage ? download : null;
+  return download?.phase.kind === "held" && download.pending.stage === stage ? download : null;
 }
 
 export function checkEnded(node: NodeState, download: Download, end: HookEnd): void {
-  const { path, promised, directory } = download;
+  const { path, pending: promised, directory } = download;
   const { timestamp, image, stage } = promised;
   const { kind, how, output } = end;
   if (kind === "ok") {
@@ -73,7 +73,7 @@ export function checkEnded(node: NodeState, download: Download, end: HookEnd): v
   problem(node, `hooks of ${path}`, refusedSentence(refused));
   // The hook did not run to completion. That may be transient, so the version is retried when a peer offers it again.
   if (kind === "failed") return giveUp(node, download, reason);
-  const mark = { ...(node.hooks.marks.get(path) ?? NO_MARK), refused };
+  const mark = { ...(node.hooks.persisted.get(path) ?? NO_MARK), refused };
   remember(node, path, mark);
   putMark(node, { path, image, stage }, mark, directory);
 }

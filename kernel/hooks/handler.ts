@@ -7,16 +7,16 @@ import type { Due } from "./state.ts";
 
 export type Handler<Event extends HookEvent> = {
   /** Returns the tree to run the hook on, or null if the hook is no longer needed. */
-  subjectOf(node: NodeState, due: Due<Event>): Pick<HookRun, "image" | "old" | "stage"> | null;
+  targetOf(node: NodeState, due: Due<Event>): Pick<HookRun, "image" | "old" | "stage"> | null;
   /** Returns true if the hook must stay in the queue for now. */
   mustWait?(node: NodeState, due: Due<Event>): boolean;
   /**
    * Called before the hook runs. Returns true if the result was already known and has been applied, so the hook is
    * skipped.
    */
-  settle?(node: NodeState, due: Due<Event>): boolean;
+  tryResolve?(node: NodeState, due: Due<Event>): boolean;
   /** Called just before the hook's process starts. */
-  begins?(node: NodeState, due: Due<Event>): void;
+  onStart?(node: NodeState, due: Due<Event>): void;
   /** Called when the hook has finished. `end` is null if the directory has no such hook configured. */
-  ended(node: NodeState, due: Due<Event>, end: HookEnd | null): void;
+  onFinish(node: NodeState, due: Due<Event>, end: HookEnd | null): void;
 };

@@ -24,8 +24,8 @@ export function hooksAt({ config }: Pick<NodeState, "config">, path: VPath): Dir
  * Returns the hook state to persist before a commit, or null if none. It keeps the live version's pending hook, in case
  * the commit fails.
  */
-export function markFor(node: NodeState, { path, promised }: Download): HookMark | null {
-  const before = node.hooks.marks.get(path) ?? NO_MARK;
+export function markFor(node: NodeState, { path, pending: promised }: Download): HookMark | null {
+  const before = node.hooks.persisted.get(path) ?? NO_MARK;
   const { committed } = getEntry(node.catalog, path);
   const { timestamp, image } = promised;
   const stays = before.owed.filter((each) => isSame(committed, each));
@@ -47,7 +47,7 @@ export function markFor(node: NodeState, { path, promised }: Download): HookMark
 
 function hasBegun({ hooks }: NodeState, path: VPath, owed: Rank): boolean {
   const running = hooks.running.get(path);
-  return running?.due.kind === "after" && running.op !== null && isSame(running.due, owed);
+  return running?.job.kind === "after" && running.op !== null && isSame(running.job, owed);
 }
 
 export function hasHooks(node: NodeState, key: string): boolean {
@@ -60,14 +60,14 @@ export function hasHooks(node: NodeState, key: string): boolean {
  * hooks.
  */
 export function areMarksKnown(node: NodeState, path: VPath): boolean {
-  return !hasHooks(node, keyOf(path)) || node.hooks.keys.get(keyOf(path)) === "known";
+  return !hasHooks(node, keyOf(path)) || node.hooks.loadStatus.get(keyOf(path)) === "known";
 }
 
 /**
  * Returns true if a complete tree must wait for a `check` hook or a canary step. An image that is already live is
  * exempt.
  */
-export function isChecked(node: NodeState, { path, promised }: Download): boolean {
+export function isChecked(node: NodeState, { path, pending: promised }: Download): boolean {
   const { committed } = getEntry(node.catalog, path);
   if (committed?.image === promised.image) return false;
   // Wait until the stored hook state has been read, because this version's commit would overwrite it.
@@ -76,22 +76,22 @@ export function isChecked(node: NodeState, { path, promised }: Download): boolea
 }
 
 /** Queues the `check` hook for a download whose tree is complete. */
-export function checkDue({ hooks }: NodeState, { path, promised }: Download): void {
-  hooks.due.push({ kind: "check", path, stage: promised.stage });
+export function checkDue({ hooks }: NodeState, { path, pending: promised }: Download): void {
+  hooks.queue.push({ kind: "check", path, stage: promised.stage });
 }
 
 /** Queues the `after` hook for a newly committed version. Must be called before the catalog is updated. */
 export function afterDue(node: NodeState, download: Download): void {
   const { hooks } = node;
-  const { path, promised } = download;
+  const { path, pending: promised } = download;
   const mark = markFor(node, download);
   if (mark === null) return;
   remember(node, path, mark);
   // Drop the queued hooks of replaced versions. If one is restored later, its hook needs a different previous version.
-  for (const each of hooks.due.splice(0))
-    if (each.kind !== "after" || each.path !== path || each.image === promised.image) hooks.due.push(each);
+  for (const each of hooks.queue.splice(0))
+    if (each.kind !== "after" || each.path !== path || each.image === promised.image) hooks.queue.push(each);
   const owed = mark.owed.find((each) => isSame(promised, each));
-  if (owed !== undefined) hooks.due.push({ kind: "after", path, ...owed });
+  if (owed !== undefined) hooks.queue.push({ kind: "after", path, ...owed });
 }
 
 /** Persists a path's hook state. `about.stage` names the download that `check` rejected, and is null for `after`. */
@@ -112,7 +112,7 @@ export function putMark(
 
 /** Reruns a failed `after` hook when its version is re-signed, since the cause may have been fixed. */
 export function afterAgain(node: NodeState, path: VPath, { timestamp, image }: Rank): void {
-  const mark = node.hooks.marks.get(path) ?? NO_MARK;
+  const mark = node.hooks.persisted.get(path) ?? NO_MARK;
   const { failed } = mark;
   const directory = directoryAt(node.config, path);
   if (failed?.image !== image || failed.timestamp >= timestamp || directory === undefined) return;
@@ -121,12 +121,12 @@ export function afterAgain(node: NodeState, path: VPath, { timestamp, image }: R
   const next = { ...mark, owed: [...mark.owed, owed], failed: null };
   remember(node, path, next);
   putMark(node, { path, image, stage: null }, next, directory);
-  node.hooks.due.push({ kind: "after", path, ...owed });
+  node.hooks.queue.push({ kind: "after", path, ...owed });
 }
 
 export function remember({ hooks }: NodeState, path: VPath, mark: HookMark): void {
-  if (saysNothing(mark)) hooks.marks.delete(path);
-  else hooks.marks.set(path, mark);
+  if (saysNothing(mark)) hooks.persisted.delete(path);
+  else hooks.persisted.set(path, mark);
 }
 
 /**
@@ -136,18 +136,18 @@ export function remember({ hooks }: NodeState, path: VPath, mark: HookMark): voi
 export function isOwing(node: NodeState, path: VPath, image: ImageId): boolean {
   const { hooks } = node;
   if (hooksAt(node, path).after !== null && !areMarksKnown(node, path)) return true;
-  return hooks.marks.get(path)?.owed.some((each) => each.image === image) === true;
+  return hooks.persisted.get(path)?.owed.some((each) => each.image === image) === true;
 }
 
 /** Returns true if this server's `check` hook rejected the version. A newer signature makes it a different version. */
 export function isRefused({ hooks }: NodeState, path: VPath, { image, timestamp }: Rank): boolean {
-  const refused = hooks.marks.get(path)?.refused ?? null;
+  const refused = hooks.persisted.get(path)?.refused ?? null;
   return refused !== null && refused.image === image && timestamp <= refused.timestamp;
 }
 
 /** Returns true if the `after` hook failed for this version, including before a restart. */
 export function hasFailed({ hooks }: NodeState, path: VPath, { image }: Rank): boolean {
-  return hooks.marks.get(path)?.failed?.image === image;
+  return hooks.persisted.get(path)?.failed?.image === image;
 }
 
 /**
@@ -164,7 +164,7 @@ export function keepReport(
   trouble: string | null = null,
 ): void {
   const others = (hooks.reports.get(path) ?? []).filter((each) => each.image !== image);
-  hooks.reports.set(path, [{ timestamp, image, report, trouble }, ...others].slice(0, REPORTS_MAX));
+  hooks.reports.set(path, [{ timestamp, image, report, rejectionReason: trouble }, ...others].slice(0, REPORTS_MAX));
 }
 
 /** Returns the hook results for an image, or null if no hook on this server has run for it. */
@@ -187,8 +187,8 @@ export function forgetReport(
  */
 export function endCheck(node: NodeState, download: Download): void {
   const running = node.hooks.running.get(download.path);
-  if (running?.due.kind !== "check" || running.op === null) return;
-  node.out.push({ kind: "end_hook", op: running.op });
+  if (running?.job.kind !== "check" || running.op === null) return;
+  node.effects.push({ kind: "end_hook", op: running.op });
   findWritten(node, download, null);
 }
 
@@ -196,7 +196,7 @@ export function endCheck(node: NodeState, download: Download): void {
 export function findWritten(node: NodeState, download: Download, end: HookEnd | null): void {
   if (download.phase.kind !== "held") return;
   const { since } = download.phase;
-  const { image, stage } = download.promised;
+  const { image, stage } = download.pending;
   const request = { kind: "find_written", place: placeOf(download), image, stage, since } as const;
   disk(node, { kind: "hook_written", download, since, end }, request);
 }
@@ -210,17 +210,17 @@ export function refusalOf({ phase }: Download): string {
  * Cancels the hooks of a directory that is no longer served. Pending hooks stay on the disk, and run when it is served
  * again.
  */
-export function forgetHooks({ hooks, out }: NodeState, key: string): void {
+export function forgetHooks({ hooks, effects: out }: NodeState, key: string): void {
   const isOfKey = (path: VPath): boolean => keyOf(path) === key;
   for (const running of hooks.running.values()) {
-    if (!isOfKey(running.due.path)) continue;
-    running.isForgotten = true;
+    if (!isOfKey(running.job.path)) continue;
+    running.isCancelled = true;
     if (running.op !== null) out.push({ kind: "end_hook", op: running.op });
   }
-  for (const each of hooks.due.splice(0)) if (!isOfKey(each.path)) hooks.due.push(each);
-  for (const paths of [hooks.marks, hooks.reports])
+  for (const each of hooks.queue.splice(0)) if (!isOfKey(each.path)) hooks.queue.push(each);
+  for (const paths of [hooks.persisted, hooks.reports])
     for (const path of paths.keys()) if (isOfKey(path)) paths.delete(path);
-  hooks.keys.delete(key);
+  hooks.loadStatus.delete(key);
 }
 
 /** Returns true if `version` is the given version, or the same image re-signed with a later timestamp. */

@@ -41,8 +41,8 @@ const AT_ONCE_MAX = 4;
 /** Loads the persisted hook state of directories for which it is not yet known. Called once per gossip round. */
 export function readMarks(node: NodeState): void {
   for (const { key } of node.config.directories) {
-    if (!hasHooks(node, key) || node.hooks.keys.has(key)) continue;
-    node.hooks.keys.set(key, "asked");
+    if (!hasHooks(node, key) || node.hooks.loadStatus.has(key)) continue;
+    node.hooks.loadStatus.set(key, "asked");
     disk(node, { kind: "hook_marks", key }, { kind: "read_marks", key });
   }
 }
@@ -52,10 +52,10 @@ export function marksRead(
   { key }: Extract<Waiting, { kind: "hook_marks" }>,
   result: DiskResult,
 ): void {
-  if (!node.hooks.keys.has(key)) return; // the directory is no longer served
+  if (!node.hooks.loadStatus.has(key)) return; // the directory is no longer served
   const about = `hooks of /${key}` as const;
   if (!result.ok || result.value.kind !== "marks") {
-    node.hooks.keys.delete(key); // retry in the next gossip round
+    node.hooks.loadStatus.delete(key); // retry in the next gossip round
     const why = result.ok ? "" : `: ${result.detail}`;
     return problem(
       node,
@@ -64,23 +64,23 @@ export function marksRead(
     );
   }
   problem(node, about, null);
-  node.hooks.keys.set(key, "known");
+  node.hooks.loadStatus.set(key, "known");
   for (const { path, mark } of result.value.marks) {
-    if (node.hooks.marks.has(path)) continue; // newer state was written since the read
+    if (node.hooks.persisted.has(path)) continue; // newer state was written since the read
     remember(node, path, mark);
     tellTrouble(node, path);
     const { failed } = mark;
     const report = { ...NO_REPORT, after: "failed", how: failed?.why ?? "" } as const;
     if (failed !== null) keepReport(node, path, failed, report); // for clients that upload the version again
     const owed = mark.owed.find((each) => isSame(getEntry(node.catalog, path).committed, each));
-    if (owed !== undefined) node.hooks.due.push({ kind: "after", path, ...owed });
+    if (owed !== undefined) node.hooks.queue.push({ kind: "after", path, ...owed });
   }
   tellWaiting(node, key);
 }
 
 /** Sends the receipts that were withheld from clients while the directory's hook state was loading. */
 function tellWaiting(node: NodeState, key: string): void {
-  for (const path of [...node.watch.paths.keys()].toSorted(compareVPath)) {
+  for (const path of [...node.receipts.paths.keys()].toSorted(compareVPath)) {
     const { committed } = getEntry(node.catalog, path);
     if (keyOf(path) === key && committed !== null && !isOwing(node, path, committed.image))
       tellHooks(node, path, committed.image);
@@ -90,12 +90,12 @@ function tellWaiting(node: NodeState, key: string): void {
 /** Starts every queued hook that is allowed to run now. */
 export function runHooks(node: NodeState): void {
   const { hooks } = node;
-  if (hooks.due.length === 0) return;
-  for (const due of hooks.due.splice(0)) {
+  if (hooks.queue.length === 0) return;
+  for (const due of hooks.queue.splice(0)) {
     const isFree = hooks.running.size < AT_ONCE_MAX && !hooks.running.has(due.path);
     if (isFree && areMarksKnown(node, due.path) && handlerOf(due).mustWait?.(node, due) !== true)
       begin(node, due);
-    else hooks.due.push(due);
+    else hooks.queue.push(due);
   }
 }
 
@@ -106,56 +106,56 @@ function handlerOf({ kind: event }: Due): Handler<HookEvent> {
 function begin(node: NodeState, due: Due): void {
   const subject = subjectOf(node, due);
   if (subject === null) return; // the version was replaced while the hook was queued
-  if (handlerOf(due).settle?.(node, due) === true) return;
-  if (hooksAt(node, due.path)[due.kind] === null) return handlerOf(due).ended(node, due, null);
-  node.hooks.running.set(due.path, { due, op: null, isForgotten: false });
+  if (handlerOf(due).tryResolve?.(node, due) === true) return;
+  if (hooksAt(node, due.path)[due.kind] === null) return handlerOf(due).onFinish(node, due, null);
+  node.hooks.running.set(due.path, { job: due, op: null, isCancelled: false });
   const { image, old: before } = subject;
-  disk(node, { kind: "hook_changes", due }, { kind: "list_changes", image, before });
+  disk(node, { kind: "hook_changes", job: due }, { kind: "list_changes", image, before });
 }
 
 /** Returns the location and versions to run the hook on, or null if the hook is no longer needed. */
 function subjectOf(node: NodeState, due: Due): Omit<HookRun, "event" | "hook" | "changes"> | null {
   const root = directoryAt(node.config, due.path)?.root;
-  const subject = handlerOf(due).subjectOf(node, due);
+  const subject = handlerOf(due).targetOf(node, due);
   return root === undefined || subject === null ? null : { place: { path: due.path, root }, ...subject };
 }
 
 export function changesListed(
   node: NodeState,
-  { due }: Extract<Waiting, { kind: "hook_changes" }>,
+  { job: due }: Extract<Waiting, { kind: "hook_changes" }>,
   result: DiskResult,
 ): void {
   const { path, kind: event } = due;
   const running = node.hooks.running.get(path);
-  if (running?.due !== due) return;
-  if (running.isForgotten) return void node.hooks.running.delete(path);
+  if (running?.job !== due) return;
+  if (running.isCancelled) return void node.hooks.running.delete(path);
   const subject = subjectOf(node, due);
   const hook = hooksAt(node, path)[event];
   if (subject === null || hook === null) {
     node.hooks.running.delete(path);
-    node.hooks.due.push(due); // requeue it, since the hook may no longer be configured
+    node.hooks.queue.push(due); // requeue it, since the hook may no longer be configured
     return;
   }
-  handlerOf(due).begins?.(node, due);
-  const op = operation(node.life.operations, { kind: "hook", due });
+  handlerOf(due).onStart?.(node, due);
+  const op = operation(node.runtime.operations, { kind: "hook", job: due });
   running.op = op;
   const changes = result.ok && result.value.kind === "bytes" ? result.value.bytes : new Uint8Array();
   const { place, stage, image, old } = subject;
-  node.out.push({ kind: "run_hook", op, event, hook, place, stage, image, old, changes });
+  node.effects.push({ kind: "run_hook", op, event, hook, place, stage, image, old, changes });
 }
 
 export function hookEnded(
   node: NodeState,
   op: OpId,
-  { due }: Extract<Waiting, { kind: "hook" }>,
+  { job: due }: Extract<Waiting, { kind: "hook" }>,
   end: HookEnd,
 ): void {
   const { path } = due;
   const running = node.hooks.running.get(path);
   if (running?.op !== op) return;
   node.hooks.running.delete(path);
-  if (running.isForgotten) return;
-  handlerOf(due).ended(node, due, end);
+  if (running.isCancelled) return;
+  handlerOf(due).onFinish(node, due, end);
 }
 
 /** Reports a hook's result once it is persisted, so that a restart will not run the hook again. */

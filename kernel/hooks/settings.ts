@@ -22,7 +22,7 @@ export function settingsChanged(node: NodeState, settings: ServerSettings): void
   };
   forgetAvoided(node.downloads, hasOther);
   for (const directory of node.config.directories) {
-    const refused = [...node.hooks.marks].filter(([path]) => keyOf(path) === directory.key && hasOther(path));
+    const refused = [...node.hooks.persisted].filter(([path]) => keyOf(path) === directory.key && hasOther(path));
     for (const [path, mark] of refused) {
       if (mark.refused === null) continue;
       const left = { ...mark, refused: null };
@@ -30,7 +30,7 @@ export function settingsChanged(node: NodeState, settings: ServerSettings): void
       problem(node, `hooks of ${path}`, null);
       putMark(node, { path, image: mark.refused.image, stage: null }, left, directory);
       const base = parentOf(path);
-      if (base !== null) forgetContained(node.reconcile, base); // peers may still offer the rejected version
+      if (base !== null) forgetContained(node.antiEntropy, base); // peers may still offer the rejected version
     }
   }
 }

@@ -8,24 +8,24 @@ import type { HookEnd, HookReport } from "../hook-report.ts";
 
 export type HooksState = {
   /** Queued hooks in execution order. Only one hook runs per path at a time. */
-  readonly due: Due[];
+  readonly queue: Due[];
   /** The running hook of each path. */
   readonly running: Map<VPath, Running>;
   /** Hook results for the most recent versions of each path, newest first. */
   readonly reports: Map<VPath, readonly Reported[]>;
   /** In-memory copy of the hook state that is persisted for each path. */
-  readonly marks: Map<VPath, HookMark>;
+  readonly persisted: Map<VPath, HookMark>;
   /**
    * Whether each directory's persisted hook state is being read ("asked") or loaded ("known"). Its hooks run only once
    * it is loaded.
    */
-  readonly keys: Map<string, "asked" | "known">;
+  readonly loadStatus: Map<string, "asked" | "known">;
 };
 
 /**
- * Hook results for one version. `trouble` is the reason code if the version was rejected, and null if it was committed.
+ * Hook results for one version. `rejectionReason` is the reason code if the version was rejected, and null if it was committed.
  */
-export type Reported = Floor & { readonly report: HookReport; readonly trouble: string | null };
+export type Reported = Floor & { readonly report: HookReport; readonly rejectionReason: string | null };
 
 /**
  * A queued hook with its arguments. The hook's event is stored as `kind`, for compatibility with recordings of older
@@ -41,18 +41,18 @@ type Occasions = {
 };
 
 export type Running = {
-  readonly due: Due;
+  readonly job: Due;
   /** Operation ID of the hook's process. Null while its list of changed files is being computed. */
   op: OpId | null;
   /** True if the directory was taken out of service while the hook ran, so that its result must be ignored. */
-  isForgotten: boolean;
+  isCancelled: boolean;
 };
 
 export type HooksWaiting =
   | { readonly kind: "hook_marks"; readonly key: string }
   /** Computing the list of changed files that is passed to the hook. */
-  | { readonly kind: "hook_changes"; readonly due: Due }
-  | { readonly kind: "hook"; readonly due: Due }
+  | { readonly kind: "hook_changes"; readonly job: Due }
+  | { readonly kind: "hook"; readonly job: Due }
   /**
    * Scanning a stage for files that the `check` hook modified. `end` is the hook's outcome, or null if the server
    * killed it.
@@ -74,5 +74,5 @@ export type HooksWaiting =
     };
 
 export function createHooks(): HooksState {
-  return { due: [], running: new Map(), reports: new Map(), marks: new Map(), keys: new Map() };
+  return { queue: [], running: new Map(), reports: new Map(), persisted: new Map(), loadStatus: new Map() };
 }

@@ -20,9 +20,9 @@ const REPEATED_MAX = 8;
 /** Sends receipts and gossips completion once the live image's hooks have finished. */
 export function tellHooks(node: NodeState, path: VPath, image: ImageId): void {
   if (isOwing(node, path, image)) return; // the version was re-signed, so its hook runs again
-  if (rareAt(node.catalog.rare, path).isMissing) return; // reported when the tree is restored
+  if (rareAt(node.catalog.sparse, path).isMissing) return; // reported when the tree is restored
   sendReceipts(node, path, image);
-  sendWave(node.gossip.view, path, completeOf(node, path, image), node.life.prng, node.out);
+  sendWave(node.gossip.view, path, completeOf(node, path, image), node.runtime.prng, node.effects);
 }
 
 export function completeOf(node: NodeState, path: VPath, image: ImageId): GossipMessage {
@@ -52,7 +52,7 @@ export function tellRefusals(node: NodeState, only: VPath | null): void {
         if (told === REPEATED_MAX) return;
         if (!speaksFeature(peer, "hooks")) continue;
         told += 1;
-        sendTo(node.gossip.view, peer, { type: "Refused", path, image, timestamp, reason, hooks }, node.out);
+        sendTo(node.gossip.view, peer, { type: "Refused", path, image, timestamp, reason, hooks }, node.effects);
       }
     }
   }
@@ -62,8 +62,8 @@ export function tellRefusals(node: NodeState, only: VPath | null): void {
  * Returns the reason code for a version that a hook rejected or failed, or null if its image is live or being
  * downloaded again.
  */
-function troubleOf(node: NodeState, path: VPath, { image, report, trouble }: Reported): string | null {
-  const { committed, promised } = getEntry(node.catalog, path);
+function troubleOf(node: NodeState, path: VPath, { image, report, rejectionReason: trouble }: Reported): string | null {
+  const { committed, pending: promised } = getEntry(node.catalog, path);
   if (committed?.image === image || promised?.image === image) return null;
   return report.after === "failed" ? AFTER_FAILED : trouble;
 }

@@ -16,7 +16,7 @@ const CHARACTERS_TOLD = 300;
 
 /** Updates the hook problem of a path. It is derived from the persisted hook state, so it survives a restart. */
 export function tellTrouble(node: NodeState, path: VPath): void {
-  const { refused, failed } = node.hooks.marks.get(path) ?? NO_MARK;
+  const { refused, failed } = node.hooks.persisted.get(path) ?? NO_MARK;
   const { committed } = getEntry(node.catalog, path);
   const isNewer = refused !== null && (committed === null || compareVersions(refused, committed) > 0);
   const isHere = failed !== null && failed.image === committed?.image;

@@ -19,7 +19,7 @@ export function treeLookedAt(
   { download, since, end }: Extract<Waiting, { kind: "hook_written" }>,
   result: DiskResult,
 ): void {
-  const { path, promised } = download;
+  const { path, pending: promised } = download;
   const { files, others } =
     result.ok && result.value.kind === "written" ? result.value : { files: [], others: [] };
   const names = [...files, ...others];
@@ -43,7 +43,7 @@ function refusedFor(names: readonly ByteString[], { how, output }: HookEnd): Hoo
  * interrupted by a restart may have written earlier.
  */
 function lookBeside(node: NodeState, download: Download, since: number): void {
-  const { path, promised, reuse, directory } = download;
+  const { path, pending: promised, reuse, directory } = download;
   const first = Math.min(since, promised.timestamp);
   for (const each of new Set([path, ...reuse.map((source) => source.path)])) {
     const image = getEntry(node.catalog, each).committed?.image;

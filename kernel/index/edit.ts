@@ -73,10 +73,10 @@ export function applyEdits(index: IndexBody, edits: readonly Edit[]): Result<Edi
 }
 
 function namedBy(edit: Edit): readonly Named[] {
-  if ("path" in edit) return [{ path: edit.path, isWhole: edit.kind === "remove" }];
+  if ("path" in edit) return [{ path: edit.path, isRecursive: edit.kind === "remove" }];
   return [
-    { path: edit.from, isWhole: true },
-    { path: edit.to, isWhole: false },
+    { path: edit.from, isRecursive: true },
+    { path: edit.to, isRecursive: false },
   ];
 }
 
@@ -90,7 +90,7 @@ function apply(top: Folder, edit: Edit, number: number): EditRefusal | null {
       const found = find(top, partsOf(edit.path));
       if (typeof found === "string") return found;
       found.parent.leaves.delete(found.name);
-      found.parent.folders.delete(found.name);
+      found.parent.subdirectories.delete(found.name);
       return null;
     }
     case "rename":
@@ -118,12 +118,12 @@ function find(top: Folder, parts: readonly string[]): Found | EditRefusal {
   let parent = top;
   for (const part of parts.slice(0, -1)) {
     if (parent.leaves.has(part)) return "not_a_directory";
-    const inner = parent.folders.get(part);
+    const inner = parent.subdirectories.get(part);
     if (inner === undefined) return "no_such_entry";
     parent = inner;
   }
   const leaf = parent.leaves.get(name) ?? null;
-  return leaf === null && !parent.folders.has(name) ? "no_such_entry" : { parent, name, leaf };
+  return leaf === null && !parent.subdirectories.has(name) ? "no_such_entry" : { parent, name, leaf };
 }
 
 /** Creates the parent directories of a path if necessary, and returns the parent and the last path component. */
@@ -139,7 +139,7 @@ function meetsLeaf(top: Folder, parts: readonly string[]): boolean {
   let folder: Folder | undefined = top;
   for (const part of parts) {
     if (folder?.leaves.has(part) === true) return true;
-    folder = folder?.folders.get(part);
+    folder = folder?.subdirectories.get(part);
   }
   return false;
 }
@@ -187,21 +187,21 @@ function move(
   const there = find(top, to);
   if (typeof there !== "string") return "already_there";
   if (there !== "no_such_entry") return there;
-  const folder = found.parent.folders.get(found.name);
+  const folder = found.parent.subdirectories.get(found.name);
   if (!isCopy) {
     found.parent.leaves.delete(found.name);
-    found.parent.folders.delete(found.name);
+    found.parent.subdirectories.delete(found.name);
   }
   const where = place(top, to);
   if (typeof where === "string") return where;
   if (found.leaf !== null) where.parent.leaves.set(where.name, found.leaf);
-  else if (folder !== undefined) where.parent.folders.set(where.name, isCopy ? copyOf(folder) : folder);
+  else if (folder !== undefined) where.parent.subdirectories.set(where.name, isCopy ? copyOf(folder) : folder);
   return null;
 }
 
 function copyOf(folder: Folder): Folder {
-  const folders = new Map([...folder.folders].map(([name, inner]) => [name, copyOf(inner)] as const));
-  return { leaves: new Map(folder.leaves), folders };
+  const folders = new Map([...folder.subdirectories].map(([name, inner]) => [name, copyOf(inner)] as const));
+  return { leaves: new Map(folder.leaves), subdirectories: folders };
 }
 
 function collect(folder: Folder, path: string, puts: Edited["puts"][number][]): void {
@@ -210,14 +210,14 @@ function collect(folder: Folder, path: string, puts: Edited["puts"][number][]): 
       const { number: edit, executable } = leaf;
       puts.push({ edit, path: `${path}/${name}` as ByteString, executable });
     }
-  for (const [name, inner] of sorted(folder.folders)) collect(inner, `${path}/${name}`, puts);
+  for (const [name, inner] of sorted(folder.subdirectories)) collect(inner, `${path}/${name}`, puts);
 }
 
 /** Returns true if a path exceeds the limits of an index, which can happen after a directory is renamed. */
 function isTooLong(folder: Folder, path: string, depth = 0): boolean {
   if (depth > DEPTH_MAX) return true;
-  for (const name of [...folder.leaves.keys(), ...folder.folders.keys()])
+  for (const name of [...folder.leaves.keys(), ...folder.subdirectories.keys()])
     if (name.length > NAME_BYTES_MAX || path.length + 1 + name.length > PATH_BYTES_MAX) return true;
-  for (const [name, inner] of folder.folders) if (isTooLong(inner, `${path}/${name}`, depth + 1)) return true;
+  for (const [name, inner] of folder.subdirectories) if (isTooLong(inner, `${path}/${name}`, depth + 1)) return true;
   return false;
 }

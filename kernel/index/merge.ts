@@ -28,7 +28,7 @@ export type Merged =
 export type SentTree = {
   readonly tree: IndexBody;
   /** True if this tree is known to have been committed on the servers. */
-  readonly wasThere: boolean;
+  readonly wasCommitted: boolean;
 };
 
 /** A reference to a file or link in an index. */
@@ -154,7 +154,7 @@ function write(builder: IndexBuilder, name: ByteString, { index, entry, executab
  */
 function beforeIn(spots: readonly Spot[], sent: readonly SentTree[]): Spot {
   const [base = null, , theirs = null, ...trees] = spots;
-  const last = sent.findIndex(({ wasThere }) => wasThere);
+  const last = sent.findIndex(({ wasCommitted: wasThere }) => wasThere);
   const later = last < 0 ? trees : trees.slice(0, last);
   const same = later.find((spot) => isSame(spot, theirs));
   if (same !== undefined) return same;

@@ -7,8 +7,8 @@ import type { Copied, Run } from "./runs.ts";
 import { partsOf } from "./tree.ts";
 import { endBelow, entryOfDirectory, findDirectory, findLeaf } from "./view.ts";
 
-/** A path that an edit refers to. If `isWhole` is true, the edit also affects everything below it. */
-export type Named = { readonly path: string; readonly isWhole: boolean };
+/** A path that an edit refers to. If `isRecursive` is true, the edit also affects everything below it. */
+export type Named = { readonly path: string; readonly isRecursive: boolean };
 
 /**
  * Splits `index`. Both halves contain the ancestor directories of each named path; every other entry is in exactly one.
@@ -24,7 +24,7 @@ export function splitTree(
     inRest.fill(0, first, end);
   };
   inPart[0] = 1;
-  for (const { path, isWhole } of named) {
+  for (const { path, isRecursive: isWhole } of named) {
     const parts = partsOf(path);
     let way = "";
     for (const [at, name] of parts.entries()) {

@@ -6,7 +6,7 @@ import type { ByteString } from "../text.ts";
 /** Converts block locations to the parallel arrays of files, offsets and lengths that disk requests use. */
 export function placesOf(
   index: PackedIndex,
-  parts: readonly { readonly place: BlockPlace }[],
+  parts: readonly { readonly location: BlockPlace }[],
 ): {
   readonly files: readonly ByteString[];
   readonly offsets: readonly number[];
@@ -15,13 +15,13 @@ export function placesOf(
   let last = -1;
   let file = "" as ByteString;
   return {
-    files: parts.map(({ place }) => {
+    files: parts.map(({ location: place }) => {
       if (place.entry !== last) file = pathOf(index, place.entry);
       last = place.entry;
       return file;
     }),
-    offsets: parts.map(({ place }) => place.offset),
-    lengths: parts.map(({ place }) => place.length),
+    offsets: parts.map(({ location: place }) => place.offset),
+    lengths: parts.map(({ location: place }) => place.length),
   };
 }
 

@@ -15,10 +15,10 @@ export type Leaf =
     }
   /** A local file, whose content is stored elsewhere. It is omitted when the tree is written out. */
   | { readonly kind: "local"; readonly number: number; readonly executable: boolean };
-export type Folder = { readonly leaves: Map<string, Leaf>; readonly folders: Map<string, Folder> };
+export type Folder = { readonly leaves: Map<string, Leaf>; readonly subdirectories: Map<string, Folder> };
 
 export function newFolder(): Folder {
-  return { leaves: new Map(), folders: new Map() };
+  return { leaves: new Map(), subdirectories: new Map() };
 }
 
 /**
@@ -35,7 +35,7 @@ export function putIndex(top: Folder, index: IndexBody): void {
     const name = parts.pop();
     assert(name !== undefined, "only the root has an empty path");
     const folder = makeFolder(top, parts);
-    assert(!folder.folders.has(name), "a file does not replace a directory");
+    assert(!folder.subdirectories.has(name), "a file does not replace a directory");
     folder.leaves.set(name, { kind: "indexed", index, entry, executable: null });
   }
 }
@@ -45,8 +45,8 @@ export function makeFolder(top: Folder, parts: readonly string[]): Folder {
   let folder = top;
   for (const part of parts) {
     assert(!folder.leaves.has(part), "a directory does not replace a file");
-    const inner = folder.folders.get(part) ?? newFolder();
-    folder.folders.set(part, inner);
+    const inner = folder.subdirectories.get(part) ?? newFolder();
+    folder.subdirectories.set(part, inner);
     folder = inner;
   }
   return folder;
@@ -79,7 +79,7 @@ export function indexOfTree(top: Folder, { hashName, blockBytes }: IndexBody): I
       const first = addFile(builder, own, leaf.executable ?? entry.executable, entry.size);
       copies.push({ hashes: hashesOf(leaf.index, leaf.entry), first });
     }
-    for (const [name, inner] of sorted(folder.folders)) write(inner, `${path}/${name}`);
+    for (const [name, inner] of sorted(folder.subdirectories)) write(inner, `${path}/${name}`);
   }
   write(top, "");
 

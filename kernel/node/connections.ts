@@ -26,19 +26,19 @@ import { decodeFrame, isResponse } from "../wire/frame.ts";
 import type { Response, Notification } from "../wire/message.ts";
 
 export function connClosed(node: NodeState, conn: ConnId): void {
-  const line = node.links.conns.get(conn);
+  const line = node.connections.conns.get(conn);
   doubtDialects(node, line?.address);
   if (line?.side === "dialled" && (!line.open || line.calls.size > 0)) suspect(node, line.address);
-  const tags = closed(node.links, conn, node.now.mono);
+  const tags = closed(node.connections, conn, node.now.mono);
   ended(node.serving.credit, conn);
   followingClosed(node, conn);
   forgetSentIndex(node.downloads, conn);
-  const { images } = connectionEnded(node.watch, conn, node.now.mono);
+  const { images } = connectionEnded(node.receipts, conn, node.now.mono);
   for (const tag of tags) tagFailed(node, tag, "lost");
   for (const download of node.downloads.running.values()) {
-    if (images.includes(download.promised.image)) {
+    if (images.includes(download.pending.image)) {
       // Force a progress message, which also tells peers whether a client is still supplying blocks.
-      download.toldMask = null;
+      download.announcedMask = null;
       fetchOuts(node, [{ kind: "progress", download }]);
       fetchOuts(node, sourcesChanged(download, fetchView(node)));
     }
@@ -48,19 +48,19 @@ export function connClosed(node: NodeState, conn: ConnId): void {
 
 export function frame(node: NodeState, conn: ConnId, bytes: Uint8Array): void {
   // Ignore frames during shutdown, because the server may already have reported that no work is in flight.
-  if (node.life.phase !== "running" || !isOpen(node.links, conn)) return;
-  if (isResponse(bytes) && !awaitsAnswer(node.links, conn)) return; // decoding it could cost as much as an index
+  if (node.runtime.phase !== "running" || !isOpen(node.connections, conn)) return;
+  if (isResponse(bytes) && !awaitsAnswer(node.connections, conn)) return; // decoding it could cost as much as an index
   const decoded = decodeFrame(bytes);
   if (!decoded.ok) {
     trace(node, "frame_refused", { code: decoded.code, detail: decoded.detail });
-    countRefusal(node.links, conn, node.out);
+    countRefusal(node.connections, conn, node.effects);
     if (decoded.about?.kind === "request") {
       const response: Response = { type: "Error", text: decoded.code };
-      send(node.links, conn, { kind: "response", id: decoded.about.id, response }, node.out);
+      send(node.connections, conn, { kind: "response", id: decoded.about.id, response }, node.effects);
       return;
     }
-    const tag = decoded.about === null ? null : answered(node.links, conn, decoded.about.id);
-    const address = node.links.conns.get(conn)?.address;
+    const tag = decoded.about === null ? null : answered(node.connections, conn, decoded.about.id);
+    const address = node.connections.conns.get(conn)?.address;
     if (tag?.kind === "listing" && address !== undefined)
       listingUnreadable(node, baseOfKey(tag.key), { address, code: decoded.code });
     if (tag !== null) tagFailed(node, tag, "refused");
@@ -72,7 +72,7 @@ export function frame(node: NodeState, conn: ConnId, bytes: Uint8Array): void {
       return request(node, conn, message.id, message.request);
     case "response": {
       answerCame(node, conn, bytes.length);
-      const tag = answered(node.links, conn, message.id);
+      const tag = answered(node.connections, conn, message.id);
       if (tag?.kind === "listing") listingAnswered(node, tag.key, message.response);
       else if (tag?.kind === "legacy_push") pushAnswered(node, conn, tag, message.response);
       else if (tag !== null) holderAnswered(node, tag, message.response);
@@ -87,7 +87,7 @@ export function frame(node: NodeState, conn: ConnId, bytes: Uint8Array): void {
 
 function notified(node: NodeState, conn: ConnId, notification: Notification): void {
   if (notification.type === "Follow") {
-    if (!seesAll(node, proofOf(node.links, conn))) return; // clients of a closed cluster may not subscribe
+    if (!seesAll(node, proofOf(node.connections, conn))) return; // clients of a closed cluster may not subscribe
     followed(node, conn, notification);
     return newsCame(node, conn, notification);
   }
@@ -102,13 +102,13 @@ function notified(node: NodeState, conn: ConnId, notification: Notification): vo
   }
   if (notification.type !== "PublishImage") return;
   const { image, part } = notification;
-  if (!declareImage(node.watch, conn, image, node.config.limits, part)) {
+  if (!declareImage(node.receipts, conn, image, node.config.limits, part)) {
     trace(node, "frame_refused", { code: "too_many_watches", detail: "too many uploads on one connection" });
-    node.out.push({ kind: "close", conn });
+    node.effects.push({ kind: "close", conn });
     return;
   }
   for (const download of [...node.downloads.running.values(), ...node.downloads.early.values()]) {
-    if (download.promised.image !== notification.image) continue;
+    if (download.pending.image !== notification.image) continue;
     fetchOuts(node, sourcesChanged(download, fetchView(node)));
   }
 }

@@ -67,7 +67,7 @@ export type Fact =
       readonly kind: "resigned";
       readonly path: VPath;
       readonly version: Version;
-      readonly at: "committed" | "promised";
+      readonly at: "committed" | "pending";
     }
   /** A directory is no longer served. */
   | { readonly kind: "directory_gone"; readonly directory: DirectoryConfig };
@@ -102,7 +102,7 @@ export function happened<Kind extends Fact["kind"]>(node: NodeState, fact: Of<Ki
 }
 
 /** Notifies clients that are still waiting for the replaced version that the remaining servers will not receive it. */
-function overtaken(node: NodeState, { download: { path, promised } }: Of<"committed">): void {
+function overtaken(node: NodeState, { download: { path, pending: promised } }: Of<"committed">): void {
   const { committed } = getEntry(node.catalog, path);
   if (committed !== null && committed.image !== promised.image)
     tellAborted(node, path, committed.image, whyReplaced(node, path, committed, promised));
@@ -116,7 +116,7 @@ function hooks(
   if (fact.kind === "removed") return forgetReport(node, fact.removal);
   if (fact.kind === "committed") return afterDue(node, fact.download);
   endCheck(node, fact.download);
-  if (fact.kind === "given_up") canaryGivenUp(node, fact.download.path, fact.download.promised);
+  if (fact.kind === "given_up") canaryGivenUp(node, fact.download.path, fact.download.pending);
 }
 
 function hooksAgain(node: NodeState, { path, version, at }: Of<"resigned">): void {
@@ -145,7 +145,7 @@ function downloads(
 const GONE = "no_config";
 
 function dropDownload(node: NodeState, download: Download): void {
-  const { path, promised } = download;
+  const { path, pending: promised } = download;
   endDownload(node.downloads, download);
   heirEnded(node, download, false);
   endFollowing(node, download, false);
@@ -176,7 +176,7 @@ function history(
       if (fact.reason === CHECK_REFUSED || fact.reason === CHECK_FAILED) keepAfterCheck(node, fact.download);
       return;
     case "superseded":
-      if (takesBack(fact.by, fact.download.promised)) keepUnreleased(node, fact.download);
+      if (takesBack(fact.by, fact.download.pending)) keepUnreleased(node, fact.download);
       return;
     case "removed":
       return dropVersions(node, fact.removal.path, () => true);
@@ -193,30 +193,30 @@ function catalog(
 ): void {
   switch (fact.kind) {
     case "committed":
-      commitPromise(node.catalog, fact.download.path, fact.download.promised.stage);
+      commitPromise(node.catalog, fact.download.path, fact.download.pending.stage);
       return;
     case "given_up":
-      abortPromise(node.catalog, fact.download.path, fact.download.promised.stage);
+      abortPromise(node.catalog, fact.download.path, fact.download.pending.stage);
       return;
     case "removed": {
       const { path, version } = fact.removal;
       removeCommitted(node.catalog, path, version);
-      return putRare(node.catalog.rare, path, {
+      return putRare(node.catalog.sparse, path, {
         floor: { timestamp: version.timestamp, image: version.image },
       });
     }
     case "resigned": {
       const { path, version, at } = fact;
-      const { committed, promised } = getEntry(node.catalog, path);
+      const { committed, pending: promised } = getEntry(node.catalog, path);
       if (at === "committed" && committed?.image === version.image) putCommitted(node.catalog, path, version);
       if (at === "committed" || promised?.image !== version.image) return;
       putPromise(node.catalog, path, { ...promised, ...version });
       const download = node.downloads.running.get(path);
-      if (download !== undefined) download.promised = { ...download.promised, ...version };
+      if (download !== undefined) download.pending = { ...download.pending, ...version };
       return;
     }
     case "directory_gone":
-      if (forgetKey(node.catalog, fact.directory.key)) leaveIndexes(node.chores, fact.directory);
+      if (forgetKey(node.catalog, fact.directory.key)) leaveIndexes(node.gc, fact.directory);
       return;
     default:
       return unreachable(fact);
@@ -236,7 +236,7 @@ export function forgetMissing(node: NodeState, path: VPath): void {
   const { committed } = getEntry(node.catalog, path);
   if (!missingOver(node, path) || committed === null) return;
   removeCommitted(node.catalog, path, committed);
-  putRare(node.catalog.rare, path, { published: null });
+  putRare(node.catalog.sparse, path, { published: null });
 }
 
 function problems(
@@ -248,14 +248,14 @@ function problems(
       return problem(node, `download ${fact.download.path}`, null);
     case "resigned": {
       const { path, version, at } = fact;
-      const rare = rareAt(node.catalog.rare, path);
+      const rare = rareAt(node.catalog.sparse, path);
       const isBack = isRemoved(rare, version, () => isListed(node.retention, path));
       if (at === "committed" && !isBack && !isPast(rare, version)) startMended(node, path);
       if (at === "committed") tellTrouble(node, path);
       return;
     }
     case "directory_gone":
-      for (const path of node.standstill.paths.keys())
+      for (const path of node.stalls.paths.keys())
         if (keyOf(path) === fact.directory.key) forgetLack(node, path);
       keyForgotten(node, fact.directory.key);
       return directoryMended(node, fact.directory.root);
@@ -264,7 +264,7 @@ function problems(
       const { path, directory } = fact.kind === "committed" ? fact.download : fact.removal;
       // Scrub again if damage was suspected during the commit, because a commit that recycles a tree does not verify
       // every file.
-      if (node.scrub.damaged.has(path) && node.chores.lineages.has(path)) scrubFirst(node.scrub, [path]);
+      if (node.scrub.damaged.has(path) && node.gc.lineages.has(path)) scrubFirst(node.scrub, [path]);
       scrubForget(node.scrub, path);
       forgetLack(node, path);
       problem(node, `damage of ${path}`, null);
@@ -289,7 +289,7 @@ function chores(
 ): void {
   if (fact.kind === "removed") {
     forgetLineage(node, fact.removal.path);
-    return indexUnused(node.chores);
+    return indexUnused(node.gc);
   }
   if (fact.kind === "directory_gone") {
     forgetLineages(node, ({ key }) => key === fact.directory.key);
@@ -297,12 +297,12 @@ function chores(
     endGrace(node, ({ path }) => keyOf(path) === fact.directory.key);
     return;
   }
-  const { path, directory, promised, index } = fact.download;
+  const { path, directory, pending: promised, index } = fact.download;
   const { stage } = promised;
-  if (index !== null) indexStored(node.chores, index);
+  if (index !== null) indexStored(node.gc, index);
   const isUnsure =
     fact.kind !== "committed" && commitOf(fact.download) === "failed" && fact.download.mayBePublished;
-  perhapsHere(node.chores, path, isUnsure ? promised.image : null, fact.kind === "committed");
+  perhapsHere(node.gc, path, isUnsure ? promised.image : null, fact.kind === "committed");
   refreshMounts(node, path);
   const isStaying = isKept(node.history, path, stage);
   if (fact.kind === "committed") heirCommitted(node, fact.download);
@@ -320,7 +320,7 @@ function log(node: NodeState, fact: Of<"committed" | "given_up" | "superseded" |
     const { path, version } = fact.removal;
     return trace(node, "image_removed", { path, image: version.image, timestamp: version.timestamp });
   }
-  const { path, promised, fetchedBytes, linkedBytes } = fact.download;
+  const { path, pending: promised, fetchedBytes, linkedBytes } = fact.download;
   const { image, timestamp } = promised;
   const moved = { fetched_bytes: fetchedBytes, linked_bytes: linkedBytes };
   if (fact.kind === "committed") trace(node, "download_done", { path, image, timestamp, ...moved });
@@ -329,7 +329,7 @@ function log(node: NodeState, fact: Of<"committed" | "given_up" | "superseded" |
 }
 
 function receipts(node: NodeState, fact: Of<"committed" | "given_up" | "superseded">): void {
-  const { path, promised } = fact.download;
+  const { path, pending: promised } = fact.download;
   if (fact.kind === "committed") return sendReceipts(node, path, promised.image);
   const reason = fact.kind === "given_up" ? fact.reason : whyReplaced(node, path, promised, fact.by);
   tellAborted(node, path, promised.image, reason);
@@ -348,20 +348,20 @@ function gossip(node: NodeState, fact: Of<"committed" | "given_up" | "removed" |
   const [path, image] =
     fact.kind === "removed"
       ? [fact.removal.path, fact.removal.version.image]
-      : [fact.download.path, fact.download.promised.image];
+      : [fact.download.path, fact.download.pending.image];
   if (fact.kind !== "committed") return tellDeleted(node.gossip, path, image, node.now);
   if (!isOwing(node, path, image))
-    sendWave(node.gossip.view, path, completeOf(node, path, image), node.life.prng, node.out);
+    sendWave(node.gossip.view, path, completeOf(node, path, image), node.runtime.prng, node.effects);
 }
 
 function reconcile(node: NodeState, fact: Of<"removed" | "directory_gone">): void {
-  if (fact.kind === "directory_gone") return forgetBasesOf(node.reconcile, fact.directory.key);
+  if (fact.kind === "directory_gone") return forgetBasesOf(node.antiEntropy, fact.directory.key);
   const { path, directory } = fact.removal;
   const base = parentOf(path);
   // Listings that were already reconciled may now offer something new: another image that conflicted with the removed
   // one, or the removed image itself if it was added to the keep list during the removal.
   const mayWantPath = directory.appendOnly || isListed(node.retention, path);
-  if (mayWantPath && base !== null) forgetContained(node.reconcile, base);
+  if (mayWantPath && base !== null) forgetContained(node.antiEntropy, base);
 }
 
 function retention(node: NodeState, { directory }: Of<"directory_gone">): void {

@@ -70,7 +70,7 @@ export function newsOf(node: NodeState): News {
       [
         download.path,
         {
-          image: download.promised.image,
+          image: download.pending.image,
           mask: progressMask(download),
           source: hasSupplyingClient(node, download),
           stalled: isStalled(node, download),
@@ -85,7 +85,7 @@ export function newsOf(node: NodeState): News {
   }
   return {
     inProgress,
-    watching: [...node.watch.paths.keys()],
+    watching: [...node.receipts.paths.keys()],
     ...deletedImages(node),
     baseDirs: basesOf(node.catalog).flatMap((base) => {
       const digest = ownDigest(node, base);
@@ -99,7 +99,7 @@ export function newsOf(node: NodeState): News {
 }
 
 export function datagram(node: NodeState, event: Extract<Event, { kind: "datagram" }>): void {
-  if (node.life.phase !== "running") return;
+  if (node.runtime.phase !== "running") return;
   const bytes = packetOf(node, event);
   if (bytes !== null) packetCame(node, event.from, bytes);
 }
@@ -108,7 +108,7 @@ function packetCame(node: NodeState, from: Address, bytes: Uint8Array): void {
   const place = placeAt(node.gossip.view, from);
   if (place === null && !node.config.acceptUnlisted) return unlisted(node, from, bytes);
   const at = place?.address ?? from;
-  const read = readPacket(bytes, place?.occupant?.machine ?? null, node.directories.digest);
+  const read = readPacket(bytes, place?.currentPeer?.machine ?? null, node.directories.digest);
   if (!read.ok) {
     undecodableHeard(node.gossip.view);
     return;
@@ -119,9 +119,9 @@ function packetCame(node: NodeState, from: Address, bytes: Uint8Array): void {
     return;
   }
   if (place !== null && isAnothers(place, packet.machine)) return askIdentity(node, place);
-  if (place !== null && place.occupant === null) machineMoved(node, place, packet.machine);
+  if (place !== null && place.currentPeer === null) machineMoved(node, place, packet.machine);
   const peer = place === null ? null : heard(node.gossip.view, packet.machine, place, node.now.mono);
-  if (place !== null && packet.ask !== undefined) answerPlace(node.gossip.view, place, packet.ask, node.out);
+  if (place !== null && packet.ask !== undefined) answerPlace(node.gossip.view, place, packet.ask, node.effects);
   if (place !== null && packet.answers !== undefined) answersHeard(place, packet.answers);
   if (peer !== null && packet.config !== undefined) configDigestHeard(node, peer, packet.config);
   // A packet without features resets the peer's features, since the peer may now be running a different release.
@@ -144,8 +144,8 @@ function packetCame(node: NodeState, from: Address, bytes: Uint8Array): void {
       place,
       node.directories.paths,
       node.now.mono,
-      node.life.prng,
-      node.out,
+      node.runtime.prng,
+      node.effects,
     );
 }
 
@@ -156,8 +156,8 @@ function unlisted(node: NodeState, from: Address, bytes: Uint8Array): void {
   const { config } = node;
   const { view } = node.gossip;
   view.unlisted += 1;
-  if (view.spare === 0 || bytes.length > config.limits.packetBytesMax) return;
-  view.spare -= 1;
+  if (view.unlistedBudget === 0 || bytes.length > config.limits.packetBytesMax) return;
+  view.unlistedBudget -= 1;
   const read = decodePacket(bytes);
   if (!read.ok || read.value.machine === config.machine) return;
   const { machine, ask, answers = [] } = read.value;
@@ -171,14 +171,14 @@ function unlisted(node: NodeState, from: Address, bytes: Uint8Array): void {
   newcomerHeard(view, from, node.now.mono);
   if (ask !== undefined) numberHeard(view, ask, node.now.mono);
   const known = view.listed.get(view.peers.get(machine)?.address ?? from);
-  if (known !== undefined) askPlace(view, known, node.now.mono, node.life.prng, node.out);
+  if (known !== undefined) askPlace(view, known, node.now.mono, node.runtime.prng, node.effects);
 }
 
 function gossiped(node: NodeState, message: GossipMessage, from: Address, peer: Peer | null): void {
   switch (message.type) {
     case "BaseDirs": {
       // Fast path: the usual case in an idle cluster.
-      if (peer !== null && message === node.gossip.agreed && isSilent(peer)) return;
+      if (peer !== null && message === node.gossip.lastMatchingMessage && isSilent(peer)) return;
       let agrees = isAtRest(message);
       for (const [base, digest] of message.baseDirs) {
         if (ownDigest(node, base) === digest) continue;
@@ -202,7 +202,7 @@ function gossiped(node: NodeState, message: GossipMessage, from: Address, peer: 
         if (isEarly && !isLarge(node.gossip.view)) continue;
         // Peers repeat this in every round. In a large cluster, acknowledge it only if the peer may think that a client
         // is waiting here.
-        if (!isLarge(node.gossip.view) || mayBeAwaited(node.watch, path, node.now.mono))
+        if (!isLarge(node.gossip.view) || mayBeAwaited(node.receipts, path, node.now.mono))
           answerComplete(node, peer, path, image, {});
         else forwardReceipt(node, peer, path, image, {});
       }
@@ -263,7 +263,7 @@ function tellPresent(node: NodeState, peer: Peer): void {
     const image = completeAt(node, path);
     if (image === null) continue;
     told += 1;
-    sendTo(node.gossip.view, peer, completeOf(node, path, image), node.out);
+    sendTo(node.gossip.view, peer, completeOf(node, path, image), node.effects);
   }
 }
 
@@ -278,16 +278,16 @@ function hasNoSlice(mask: number): boolean {
  */
 function offer(node: NodeState, peer: Peer, path: VPath, image: ImageId): void {
   if (completeAt(node, path) === image)
-    return sendTo(node.gossip.view, peer, completeOf(node, path, image), node.out);
+    return sendTo(node.gossip.view, peer, completeOf(node, path, image), node.effects);
   const download = node.downloads.running.get(path);
-  const isWhole = download?.promised.image === image && progressMask(download) === MASK_WHOLE;
+  const isWhole = download?.pending.image === image && progressMask(download) === MASK_WHOLE;
   if (!isWhole && offered(getEntry(node.catalog, path)) !== image) return;
-  const source = servers(node.watch, image).length > 0;
+  const source = servers(node.receipts, image).length > 0;
   sendTo(
     node.gossip.view,
     peer,
     { type: "Downloading", path, image, mask: MASK_WHOLE, source, watches: [] },
-    node.out,
+    node.effects,
   );
 }
 
@@ -295,5 +295,5 @@ function answerComplete(node: NodeState, peer: Peer, path: VPath, image: ImageId
   if (levelOf(path) < 1) return;
   // Acknowledge only a forwarded receipt. Otherwise the peer repeats its message, by which time it has rerun the hook.
   if (!forwardReceipt(node, peer, path, image, said)) return;
-  sendTo(node.gossip.view, peer, { type: "CompleteAck", path }, node.out);
+  sendTo(node.gossip.view, peer, { type: "CompleteAck", path }, node.effects);
 }

@@ -27,8 +27,8 @@ export const UNORDERED = fields(
   "listed",
   "hosts",
   "selfAt",
-  "selfTold",
-  "twins",
+  "loggedOwnAddresses",
+  "duplicateIds",
   "peers",
   "configs",
   "inProgress",
@@ -43,16 +43,16 @@ export const UNORDERED = fields(
  * Fields that are left out of state comparisons, because they are constant or derived from other state and from inputs.
  */
 export const DERIVED = fields(
-  "agreed",
+  "lastMatchingMessage",
   "arrived",
   "config",
   "limits",
   "now",
-  "occupant",
-  "out",
+  "currentPeer",
+  "effects",
   "recent",
-  "said",
+  "lastRound",
   "sorted",
-  "strangers",
-  "talking",
+  "unidentified",
+  "activePeers",
 );

@@ -38,27 +38,27 @@ export type NodeState = {
   /** The time of the event that `step` is handling. */
   now: Now;
   /** Effects produced by the current event so far, in order. Empty between events. */
-  out: Effect[];
-  readonly life: Life;
+  effects: Effect[];
+  readonly runtime: Life;
   readonly catalog: Catalog;
-  readonly links: Links<Tag>;
+  readonly connections: Links<Tag>;
   readonly gossip: GossipState;
-  readonly peers: PeersState;
-  readonly publish: PublishState;
-  readonly watch: WatchState;
+  readonly membership: PeersState;
+  readonly admission: PublishState;
+  readonly receipts: WatchState;
   readonly downloads: DownloadsState;
-  readonly reconcile: ReconcileState;
+  readonly antiEntropy: ReconcileState;
   readonly serving: ServingState;
   readonly retention: RetentionState;
   readonly scrub: ScrubState;
-  readonly chores: ChoresState;
+  readonly gc: ChoresState;
   readonly history: HistoryState;
   readonly directories: DirectoriesState;
   readonly problems: ProblemsState;
-  readonly trust: TrustState;
+  readonly auth: TrustState;
   readonly hooks: HooksState;
   readonly canary: CanaryState;
-  readonly standstill: StandstillState;
+  readonly stalls: StandstillState;
 };
 
 /** Per-process state: the random generator, outstanding operations, lifecycle phase and timers. */
@@ -132,14 +132,14 @@ export function enter(life: Life, phase: Life["phase"]): void {
 
 /** Issues a disk request. `waiting` is handed back with its result. */
 export function disk(node: NodeState, waiting: Waiting, request: DiskRequest): void {
-  const op = operation(node.life.operations, waiting);
-  diskAsked(node.standstill.disks, op, request);
-  node.out.push({ kind: "disk", op, request });
+  const op = operation(node.runtime.operations, waiting);
+  diskAsked(node.stalls.disks, op, request);
+  node.effects.push({ kind: "disk", op, request });
 }
 
 /** Emits a structured log event. */
 export function trace<Event extends LogEvent>(
-  { out }: NodeState,
+  { effects: out }: NodeState,
   mark: Event,
   fields: FieldsOf<Event>,
 ): void {

@@ -46,47 +46,47 @@ import { tagFailed } from "./connections.ts";
 
 /** Returns the earliest time at which the server has timed work to do and needs a `wake` event. */
 export function wakeAt(node: NodeState): MonoMs {
-  if (!node.life.isStarted) return node.life.startedAt;
-  if (node.life.phase === "starting" && !isLooking(node))
+  if (!node.runtime.isStarted) return node.runtime.startedAt;
+  if (node.runtime.phase === "starting" && !isLooking(node))
     return Math.min(...Array.from(node.directories.scans.values(), ({ at }) => at)) as MonoMs;
-  if (node.life.phase !== "running") return (node.life.startedAt + 1e12) as MonoMs;
-  const tellAt = node.downloads.following.tellAt ?? node.gossip.rounds.nextAt;
-  const sweepAt = isBusy(node) ? node.life.sweepAt : node.gossip.rounds.nextAt;
+  if (node.runtime.phase !== "running") return (node.runtime.startedAt + 1e12) as MonoMs;
+  const tellAt = node.downloads.subscriptions.announceAt ?? node.gossip.rounds.nextAt;
+  const sweepAt = isBusy(node) ? node.runtime.sweepAt : node.gossip.rounds.nextAt;
   return Math.min(node.gossip.rounds.nextAt, tellAt, sweepAt, pacingAt(node)) as MonoMs;
 }
 
 function isBusy(node: NodeState): boolean {
-  return node.downloads.running.size > 0 || node.chores.oldTrees.length > 0 || hasCalls(node.links);
+  return node.downloads.running.size > 0 || node.gc.oldTrees.length > 0 || hasCalls(node.connections);
 }
 
 export function wake(node: NodeState): void {
-  if (!node.life.isStarted) {
-    node.life.isStarted = true;
+  if (!node.runtime.isStarted) {
+    node.runtime.isStarted = true;
     const keys = node.config.directories.map(({ key }) => key);
-    const tag = next(node.life.prng).toString(16);
+    const tag = next(node.runtime.prng).toString(16);
     return disk(node, { kind: "recover" }, { kind: "recover", keys, tag });
   }
-  if (node.life.phase !== "running") return;
-  if (node.now.mono >= node.life.sweepAt) sweep(node);
+  if (node.runtime.phase !== "running") return;
+  if (node.now.mono >= node.runtime.sweepAt) sweep(node);
   if (node.now.mono >= node.gossip.rounds.nextAt) round(node);
 }
 
 function sweep(node: NodeState): void {
-  node.life.sweepAt = (node.now.mono + SWEEP_MS) as MonoMs;
-  for (const tag of expire(node.links, node.now.mono)) tagFailed(node, tag, "lost");
+  node.runtime.sweepAt = (node.now.mono + SWEEP_MS) as MonoMs;
+  for (const tag of expire(node.connections, node.now.mono)) tagFailed(node, tag, "lost");
   sweepDownloads(node);
   deleteOldTrees(node);
 }
 
 function round(node: NodeState): void {
   const { limits } = node.config;
-  const before = node.life.clock;
-  node.life.clock = node.now;
+  const before = node.runtime.clock;
+  node.runtime.clock = node.now;
   endExpired(node, before);
   beginRound(node.gossip, node.now, limits);
-  if (node.trust.quiet !== null) return;
+  if (node.auth.quiet !== null) return;
   expireRecords(node.gossip.view, node.now.mono);
-  expireReconcile(node.reconcile, node.now.mono);
+  expireReconcile(node.antiEntropy, node.now.mono);
   lookAtTwins(node);
   lookAtTrust(node);
   lookAtModes(node);
@@ -96,7 +96,7 @@ function round(node: NodeState): void {
   expireDeleted(node.gossip, node.now);
   updateLegacyDownloads(node);
   const news = newsOf(node);
-  sendRound(node.gossip.view, node.gossip.rounds, news, node.now.mono, node.life.prng, node.out);
+  sendRound(node.gossip.view, node.gossip.rounds, news, node.now.mono, node.runtime.prng, node.effects);
   advance(node.gossip.rounds, news);
   pushToLegacyPeers(node);
   tellRefusals(node, null);
@@ -119,9 +119,9 @@ function round(node: NodeState): void {
   scrub(node);
   cleanAgain(node);
   removeAgain(node);
-  const heardAt = node.gossip.view.lastHeardAt;
+  const heardAt = node.gossip.view.lastPacketAt;
   const silent = heardAt === null || node.now.mono - heardAt > limits.silenceMs;
-  if (node.now.mono < node.life.pollAt) return;
-  node.life.pollAt = (node.now.mono + (silent ? limits.silenceMs : limits.listingIntervalMs)) as MonoMs;
+  if (node.now.mono < node.runtime.pollAt) return;
+  node.runtime.pollAt = (node.now.mono + (silent ? limits.silenceMs : limits.listingIntervalMs)) as MonoMs;
   poll(node);
 }

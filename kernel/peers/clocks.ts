@@ -31,45 +31,45 @@ const PAGE = "/configs/";
 
 /** Records the time in a peer's HTTP response, whichever page was requested. */
 export function clockRead(node: NodeState, address: Address, date: UnixMs | undefined): void {
-  const machine = node.gossip.view.listed.get(address)?.occupant?.machine;
-  const { read } = node.peers.clocks;
+  const machine = node.gossip.view.listed.get(address)?.currentPeer?.machine;
+  const { samples: read } = node.membership.clocks;
   if (date === undefined || machine === undefined) return;
   if (read.has(machine) || read.size < PEERS_MAX)
-    read.set(machine, { zero: date - node.now.mono, at: node.now.mono });
+    read.set(machine, { offset: date - node.now.mono, at: node.now.mono });
   compare(node);
 }
 
 /** Expires old clock samples, and probes another peer if more are needed. Called once per gossip round. */
 export function lookAtClocks(node: NodeState): void {
-  const { clocks } = node.peers;
+  const { clocks } = node.membership;
   const { view } = node.gossip;
-  for (const [machine, { at }] of clocks.read)
-    if (node.now.mono - at > LASTING_MS || !view.peers.has(machine)) clocks.read.delete(machine);
+  for (const [machine, { at }] of clocks.samples)
+    if (node.now.mono - at > LASTING_MS || !view.peers.has(machine)) clocks.samples.delete(machine);
   compare(node);
-  if (node.now.mono < clocks.askAt || clocks.read.size >= PEERS_MAX) return;
-  clocks.askAt = (node.now.mono + ASK_MS) as MonoMs;
-  const unread = peersOf(view).filter(({ machine }) => !clocks.read.has(machine));
-  for (const { address } of sample(node.life.prng, unread, 1))
-    node.out.push({
+  if (node.now.mono < clocks.probeAt || clocks.samples.size >= PEERS_MAX) return;
+  clocks.probeAt = (node.now.mono + ASK_MS) as MonoMs;
+  const unread = peersOf(view).filter(({ machine }) => !clocks.samples.has(machine));
+  for (const { address } of sample(node.runtime.prng, unread, 1))
+    node.effects.push({
       kind: "http_get",
-      op: operation(node.life.operations, { kind: "clock", address }),
+      op: operation(node.runtime.operations, { kind: "clock", address }),
       address,
       path: PAGE,
     });
 }
 
 function compare(node: NodeState): void {
-  const { clocks } = node.peers;
-  const ahead = [...clocks.read.values()].map(({ zero }) => zero + node.now.mono - node.now.wall);
+  const { clocks } = node.membership;
+  const ahead = [...clocks.samples.values()].map(({ offset: zero }) => zero + node.now.mono - node.now.wall);
   const [before, after] = [ahead.filter((ms) => ms > APART_MS), ahead.filter((ms) => ms < -APART_MS)];
   const apart = (before.length > after.length ? before : after).toSorted((a, b) => a - b);
   const middle = apart[apart.length >> 1];
   if (ahead.length < PEERS_MIN || middle === undefined || 2 * apart.length <= ahead.length) {
-    clocks.told = null;
+    clocks.reportedSkewMs = null;
     return problem(node, "clocks of peers", null);
   }
-  if (clocks.told !== null && Math.abs(clocks.told - middle) < APART_MS) return; // the same skew is already reported
-  clocks.told = middle;
+  if (clocks.reportedSkewMs !== null && Math.abs(clocks.reportedSkewMs - middle) < APART_MS) return; // the same skew is already reported
+  clocks.reportedSkewMs = middle;
   const [own, theirs] = [node.now.wall, node.now.wall + middle].map((ms) => `${rfc3339(ms).slice(0, 19)}Z`);
   const what = `this server's clock shows ${own}, but ${apart.length} of ${ahead.length} peers show about ${theirs}`;
   problem(

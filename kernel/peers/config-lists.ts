@@ -53,8 +53,8 @@ export function configDigestHeard(node: NodeState, peer: Peer, digest: Digest): 
     peer.configDigest = digest;
     return;
   }
-  const isAsked = node.peers.configNews.get(peer.address)?.isAsked ?? false;
-  node.peers.configNews.set(peer.address, { digest, isAsked });
+  const isAsked = node.membership.unknownConfigs.get(peer.address)?.isInFlight ?? false;
+  node.membership.unknownConfigs.set(peer.address, { digest, isInFlight: isAsked });
 }
 
 /**
@@ -62,23 +62,23 @@ export function configDigestHeard(node: NodeState, peer: Peer, digest: Digest): 
  * directly.
  */
 export function askForConfigs(node: NodeState): void {
-  const { configNews } = node.peers;
+  const { unknownConfigs: configNews } = node.membership;
   if (configNews.size === 0) return;
   const asked = new Set(
-    [...configNews.values()].filter(({ isAsked }) => isAsked).map(({ digest }) => digest),
+    [...configNews.values()].filter(({ isInFlight: isAsked }) => isAsked).map(({ digest }) => digest),
   );
-  const waiting = [...configNews].filter(([, { isAsked }]) => !isAsked);
+  const waiting = [...configNews].filter(([, { isInFlight: isAsked }]) => !isAsked);
   for (const [address, { digest }] of waiting) {
     if (asked.size >= ASKED_MAX) return;
     if (asked.has(digest)) continue;
-    const peer = node.gossip.view.listed.get(address)?.occupant ?? null;
+    const peer = node.gossip.view.listed.get(address)?.currentPeer ?? null;
     configNews.delete(address);
     if (peer !== null) configDigestHeard(node, peer, digest); // another peer may have supplied the list since
     if (!configNews.has(address)) continue;
-    configNews.set(address, { digest, isAsked: true });
+    configNews.set(address, { digest, isInFlight: true });
     asked.add(digest);
-    const op = operation(node.life.operations, { kind: "configs", address });
-    node.out.push({ kind: "http_get", op, address, path: "/configs/" });
+    const op = operation(node.runtime.operations, { kind: "configs", address });
+    node.effects.push({ kind: "http_get", op, address, path: "/configs/" });
   }
 }
 
@@ -87,8 +87,8 @@ export function askForConfigs(node: NodeState): void {
  * unknown.
  */
 export function readConfigs(node: NodeState, address: Address, body: Uint8Array | null): void {
-  node.peers.configNews.delete(address);
-  const peer = node.gossip.view.listed.get(address)?.occupant ?? null;
+  node.membership.unknownConfigs.delete(address);
+  const peer = node.gossip.view.listed.get(address)?.currentPeer ?? null;
   const page = body === null || body.length > PAGE_BYTES_MAX ? null : pageOf(body);
   if (peer === null || page === null) return;
   const paths = Object.keys(page).map((key) => parseVPath(`/${key}`));

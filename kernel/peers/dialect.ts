@@ -39,30 +39,30 @@ function unshown(node: NodeState): readonly Address[] {
 
 function isShown(node: NodeState, address: Address): boolean {
   if (isOwn(node, address)) return true;
-  const dialect = node.peers.dialects.get(address);
+  const dialect = node.membership.peerVersions.get(address);
   if (dialect?.isOurs !== true) return false;
-  return dialect.askedAt >= dialect.doubtedAt || node.life.clock.mono - dialect.askedAt < FRESH_MS;
+  return dialect.probedAt >= dialect.invalidatedAt || node.runtime.clock.mono - dialect.probedAt < FRESH_MS;
 }
 
 /**
  * Invalidates the results for a host after a connection with it opens or closes, because its server may have been
  * replaced.
  */
-export function doubtDialects({ peers: { dialects }, now }: NodeState, place: Address | undefined): void {
+export function doubtDialects({ membership: { peerVersions: dialects }, now }: NodeState, place: Address | undefined): void {
   if (dialects.size === 0 || place === undefined) return;
   const host = hostOf(place);
-  for (const [address, dialect] of dialects) if (hostOf(address) === host) dialect.doubtedAt = now.mono;
+  for (const [address, dialect] of dialects) if (hostOf(address) === host) dialect.invalidatedAt = now.mono;
 }
 
 /**
  * Forgets a server's result when its gossip stops offering features: it was downgraded, or has disabled all of them.
  */
-export function forgetDialect({ peers: { dialects } }: NodeState, address: Address): void {
+export function forgetDialect({ membership: { peerVersions: dialects } }: NodeState, address: Address): void {
   dialects.delete(address);
 }
 
-function isOwn({ peers, gossip }: NodeState, address: Address): boolean {
-  return peers.ownAddresses.has(address) || gossip.view.selfTold.has(address);
+function isOwn({ membership: peers, gossip }: NodeState, address: Address): boolean {
+  return peers.ownAddresses.has(address) || gossip.view.loggedOwnAddresses.has(address);
 }
 
 /** Probes every listed server that may be running 0.6.12. Called when an image has a file name that is not UTF-8. */
@@ -71,32 +71,32 @@ export function askDialects(node: NodeState): void {
 }
 
 function askDialect(node: NodeState, address: Address): void {
-  const before = node.peers.dialects.get(address);
-  if (before?.isAsked === true || (before !== undefined && node.now.mono - before.askedAt < AGAIN_MS)) return;
-  if ([...node.peers.dialects.values()].filter(({ isAsked }) => isAsked).length >= ASKED_MAX) return;
-  if (before === undefined && node.peers.dialects.size >= node.gossip.view.listed.size + UNLISTED_MAX)
+  const before = node.membership.peerVersions.get(address);
+  if (before?.isInFlight === true || (before !== undefined && node.now.mono - before.probedAt < AGAIN_MS)) return;
+  if ([...node.membership.peerVersions.values()].filter(({ isInFlight: isAsked }) => isAsked).length >= ASKED_MAX) return;
+  if (before === undefined && node.membership.peerVersions.size >= node.gossip.view.listed.size + UNLISTED_MAX)
     forgetDialects(node);
-  const { isOurs = null, doubtedAt = node.now.mono } = before ?? {};
-  node.peers.dialects.set(address, { isOurs, askedAt: node.now.mono, isAsked: true, doubtedAt });
-  node.out.push({
+  const { isOurs = null, invalidatedAt: doubtedAt = node.now.mono } = before ?? {};
+  node.membership.peerVersions.set(address, { isOurs, probedAt: node.now.mono, isInFlight: true, invalidatedAt: doubtedAt });
+  node.effects.push({
     kind: "http_get",
-    op: operation(node.life.operations, { kind: "dialect", address }),
+    op: operation(node.runtime.operations, { kind: "dialect", address }),
     address,
     path: "/status/",
   });
 }
 
 export function readDialect(node: NodeState, address: Address, body: Uint8Array | null): void {
-  const dialect = node.peers.dialects.get(address);
+  const dialect = node.membership.peerVersions.get(address);
   if (dialect === undefined) return;
-  dialect.isAsked = false;
+  dialect.isInFlight = false;
   const page = pageOf(body);
   if (page !== null) dialect.isOurs = isOfOurs(page);
   askDialects(node); // in a large cluster, probe the next servers
 }
 
 /** Discards the results for servers that are not, or are no longer, in the peer list. */
-export function forgetDialects({ peers: { dialects }, gossip: { view } }: NodeState): void {
+export function forgetDialects({ membership: { peerVersions: dialects }, gossip: { view } }: NodeState): void {
   for (const address of dialects.keys()) if (!view.listed.has(address)) dialects.delete(address);
 }
 
@@ -106,7 +106,7 @@ export function forgetDialects({ peers: { dialects }, gossip: { view } }: NodeSt
  * unlisted server is probed on our own port.
  */
 export function takesBytes(node: NodeState, conn: ConnId): boolean {
-  const line = node.links.conns.get(conn);
+  const line = node.connections.conns.get(conn);
   if (line === undefined) return false;
   const host = hostOf(line.address);
   const listed = [...node.gossip.view.listed.keys()].filter((address) => hostOf(address) === host);
@@ -118,9 +118,9 @@ export function takesBytes(node: NodeState, conn: ConnId): boolean {
   return open.length === 0;
 }
 
-function hasShownSince({ peers: { dialects } }: NodeState, address: Address, at: MonoMs): boolean {
+function hasShownSince({ membership: { peerVersions: dialects } }: NodeState, address: Address, at: MonoMs): boolean {
   const dialect = dialects.get(address);
-  return dialect?.isOurs === true && dialect.askedAt >= at;
+  return dialect?.isOurs === true && dialect.probedAt >= at;
 }
 
 /** Returns the message that tells the operator why an image with a non-UTF-8 file name is not accepted. */

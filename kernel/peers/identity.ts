@@ -19,9 +19,9 @@ import { type NodeState, trace } from "../node/state.ts";
 export function askIdentity(node: NodeState, place: ListedAddress): void {
   if (!mayAskIdentity(node.gossip.view, place, node.now.mono)) return;
   const { address } = place;
-  node.out.push({
+  node.effects.push({
     kind: "http_get",
-    op: operation(node.life.operations, { kind: "identity", address }),
+    op: operation(node.runtime.operations, { kind: "identity", address }),
     address,
     path: "/status/",
   });
@@ -41,7 +41,7 @@ export function readIdentity(node: NodeState, address: Address, body: Uint8Array
 export function ownDatagramHeard(node: NodeState, from: Address): void {
   const { view } = node.gossip;
   const place = view.listed.get(from);
-  if (place !== undefined && !view.selfAt.has(from) && !node.peers.ownAddresses.has(from))
+  if (place !== undefined && !view.selfAt.has(from) && !node.membership.ownAddresses.has(from))
     askIdentity(node, place);
   if (heardSelf(node.gossip.view, from, node.now.mono)) trace(node, "own_machine_id_heard", { from });
 }

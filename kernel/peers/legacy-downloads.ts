@@ -40,12 +40,12 @@ export function trackDownload(node: NodeState, peer: Peer, path: VPath, image: I
   const { mono } = node.now;
   const key = `${address} ${path}`;
   const fresh = { address, path, image, seenAt: mono, droppedAt: null, pushAt: mono, pushed: null };
-  const tracked: LegacyDownload = node.peers.legacyDownloads.get(key) ?? fresh;
+  const tracked: LegacyDownload = node.membership.legacyDownloads.get(key) ?? fresh;
   if (tracked.image !== image) tracked.droppedAt = null;
   if (tracked.pushed?.image !== image) tracked.pushed = null;
   tracked.image = image;
   tracked.seenAt = mono;
-  setNewest(node.peers.legacyDownloads, key, tracked, TRACKED_MAX);
+  setNewest(node.membership.legacyDownloads, key, tracked, TRACKED_MAX);
 }
 
 /**
@@ -53,18 +53,18 @@ export function trackDownload(node: NodeState, peer: Peer, path: VPath, image: I
  * built.
  */
 export function updateLegacyDownloads(node: NodeState): void {
-  for (const [key, tracked] of node.peers.legacyDownloads) {
+  for (const [key, tracked] of node.membership.legacyDownloads) {
     const peer = peerOf(node, tracked);
     const isExpired = node.now.mono - tracked.seenAt >= TRACKING_MS;
     if (isExpired || peer === null || !isLegacy(peer) || directoryAt(node.config, tracked.path) === undefined)
-      node.peers.legacyDownloads.delete(key);
+      node.membership.legacyDownloads.delete(key);
     else if (hasImage(node, tracked.path, tracked.image)) tracked.droppedAt = null;
     else tracked.droppedAt ??= node.now.mono;
   }
 }
 
 export function peerOf({ gossip }: NodeState, { address }: LegacyDownload): Peer | null {
-  return gossip.view.listed.get(address)?.occupant ?? null;
+  return gossip.view.listed.get(address)?.currentPeer ?? null;
 }
 
 /** Returns the images that gossip and `/deleted/` report as deleted, excluding any that have been uploaded again. */
@@ -95,13 +95,13 @@ export function isStrandedOn(node: NodeState, path: VPath, image: ImageId): bool
   );
 }
 
-function droppedDownloads({ peers }: NodeState): readonly LegacyDownload[] {
+function droppedDownloads({ membership: peers }: NodeState): readonly LegacyDownload[] {
   return [...peers.legacyDownloads.values()].filter(({ droppedAt }) => droppedAt !== null);
 }
 
 /** Returns true if this server is downloading the image, or has an intact copy at the path. */
 function hasImage({ catalog, scrub }: NodeState, path: VPath, image: ImageId): boolean {
-  const { committed, promised } = getEntry(catalog, path);
+  const { committed, pending: promised } = getEntry(catalog, path);
   if (promised?.image === image) return true;
-  return committed?.image === image && !scrub.damaged.has(path) && !rareAt(catalog.rare, path).isMissing;
+  return committed?.image === image && !scrub.damaged.has(path) && !rareAt(catalog.sparse, path).isMissing;
 }

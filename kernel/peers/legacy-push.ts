@@ -33,7 +33,7 @@ const TRANSIENT: readonly (string | null)[] = [
  * Starts the pushes that are due, once per gossip round. A failed request needs no handling: it is retried at `pushAt`.
  */
 export function pushToLegacyPeers(node: NodeState): void {
-  for (const [key, tracked] of node.peers.legacyDownloads) {
+  for (const [key, tracked] of node.membership.legacyDownloads) {
     const peer = peerOf(node, tracked);
     const base = parentOf(tracked.path);
     if (peer === null || base === null) continue;
@@ -44,7 +44,7 @@ export function pushToLegacyPeers(node: NodeState): void {
 }
 
 export function pushAnswered(node: NodeState, conn: ConnId, tag: LegacyPushTag, response: Response): void {
-  const tracked = node.peers.legacyDownloads.get(tag.key);
+  const tracked = node.membership.legacyDownloads.get(tag.key);
   if (tracked === undefined) return;
   postpone(node, tracked, RETRY_MS);
   if (tag.version === null) return listingAnswered(node, tracked, tag, response);
@@ -52,7 +52,7 @@ export function pushAnswered(node: NodeState, conn: ConnId, tag: LegacyPushTag, 
   if (response.accepted || !TRANSIENT.includes(response.reason)) tracked.pushed = tag.version;
   // Close the connection: the peer treats an uploader as a client, and would gossip a watch on the path while it stays
   // open.
-  if (!awaitsAnswer(node.links, conn)) node.out.push({ kind: "close", conn });
+  if (!awaitsAnswer(node.connections, conn)) node.effects.push({ kind: "close", conn });
 }
 
 function listingAnswered(
@@ -99,9 +99,9 @@ function settledVersion({ catalog }: NodeState, path: VPath): Version | null {
 
 function request(node: NodeState, tracked: LegacyDownload, message: Request, tag: LegacyPushTag): void {
   const { requestMs } = node.config.limits;
-  const conn = connectionTo(node.links, tracked.address, node.now.mono, node.out);
+  const conn = connectionTo(node.connections, tracked.address, node.now.mono, node.effects);
   const isSent =
-    conn !== null && ask(node.links, conn, message, (node.now.mono + requestMs) as MonoMs, tag, node.out);
+    conn !== null && ask(node.connections, conn, message, (node.now.mono + requestMs) as MonoMs, tag, node.effects);
   postpone(node, tracked, isSent ? requestMs : RETRY_MS);
 }
 

@@ -51,66 +51,66 @@ const WITNESSES = 2;
 export function lookForSilence(node: NodeState): void {
   const { listed } = node.gossip.view;
   const rounds = Math.ceil(listed.size / LOOKS_MAX);
-  if (rounds > 1 && node.gossip.rounds.turn % rounds !== 0) return;
-  for (const [address, { until }] of node.links.failures)
+  if (rounds > 1 && node.gossip.rounds.roundNumber % rounds !== 0) return;
+  for (const [address, { until }] of node.connections.failures)
     if (node.now.mono < until) answerLacks(node, address);
   // Filter before sorting, because nearly all peers are healthy and have no probe state.
   const quiet = [...listed.values()]
-    .filter((place) => place.silence !== null || !isHeard(node, place))
+    .filter((place) => place.probes !== null || !isHeard(node, place))
     .toSorted((a, b) => compareText(a.address, b.address));
   let greetings = GREETINGS_MAX * Math.max(1, rounds);
   let passedOver: string | null = null;
   const servers: ReadonlySet<ListedAddress> = quiet.length === 0 ? new Set() : addressesOfServers(node);
   const unmet = new Set([...servers].flatMap((each) => (serverAt(node, each) === null ? [each.name] : [])));
   // Start with the addresses that the previous round skipped.
-  const from = quiet.findIndex(({ address }) => address >= node.peers.silentFrom);
+  const from = quiet.findIndex(({ address }) => address >= node.membership.pingCursor);
   for (const place of [...quiet.slice(Math.max(0, from)), ...quiet.slice(0, Math.max(0, from))]) {
     const of = isHeard(node, place) ? "tcp" : "udp";
     // Do not probe a server's secondary address, unless it may be the only one at which that server responds.
     const isOver = !servers.has(place) && (serverAt(node, place) !== null || !unmet.has(place.name));
-    if (isOver || place.silence?.of !== of) silenceOver(node, place);
-    if (isOver || (of === "tcp" && place.silence === null)) continue;
-    const isKnown = place.occupant !== null;
-    if (place.silence === null && isKnown) {
+    if (isOver || place.probes?.of !== of) silenceOver(node, place);
+    if (isOver || (of === "tcp" && place.probes === null)) continue;
+    const isKnown = place.currentPeer !== null;
+    if (place.probes === null && isKnown) {
       if (greetings === 0) {
         passedOver ??= place.address;
         continue;
       }
       greetings -= 1;
-      place.silence = newSilence("udp", node.now.mono, AGAIN_MS);
-      askPlace(node.gossip.view, place, node.now.mono, node.life.prng, node.out);
+      place.probes = newSilence("udp", node.now.mono, AGAIN_MS);
+      askPlace(node.gossip.view, place, node.now.mono, node.runtime.prng, node.effects);
       continue;
     }
-    const silence = (place.silence ??= newSilence("udp", node.now.mono, FIRST_MS));
+    const silence = (place.probes ??= newSilence("udp", node.now.mono, FIRST_MS));
     tell(node, place, silence, servers.has(place));
-    if (node.now.mono >= silence.askAt && !silence.isAsked) ask(node, place, silence);
+    if (node.now.mono >= silence.nextProbeAt && !silence.isInFlight) ask(node, place, silence);
   }
-  node.peers.silentFrom = passedOver ?? "";
+  node.membership.pingCursor = passedOver ?? "";
   tellCauses(node, quiet);
 }
 
 function tellCauses(node: NodeState, quiet: readonly ListedAddress[]): void {
-  const { peers, problems } = node;
+  const { membership: peers, problems } = node;
   // Ignore peers whose silence is explained by their cluster key, because they say nothing about the network.
-  const isOfKey = (address: Address): boolean => peers.excused.has(address) && !problems.list.has("network");
-  const silences = quiet.flatMap(({ address, silence }) =>
+  const isOfKey = (address: Address): boolean => peers.explainedSilences.has(address) && !problems.list.has("network");
+  const silences = quiet.flatMap(({ address, probes: silence }) =>
     silence === null || isOfKey(address) ? [] : [silence],
   );
   const own = ownFault(node, silences);
-  const before = new Set(peers.excused);
-  peers.excused.clear();
+  const before = new Set(peers.explainedSilences);
+  peers.explainedSilences.clear();
   for (const place of quiet) {
-    const { address, silence } = place;
-    if (silence === null || silence.told === null) continue;
+    const { address, probes: silence } = place;
+    if (silence === null || silence.reported === null) continue;
     const about = aboutPeer(address);
-    if (silence.told === own?.explains || problems.list.has(`key of ${address}`)) {
-      peers.excused.add(address);
+    if (silence.reported === own?.explains || problems.list.has(`key of ${address}`)) {
+      peers.explainedSilences.add(address);
       problem(node, about, null);
     } else if (before.has(address)) {
       // The earlier explanation no longer applies, so discard the probe results and start again.
-      Object.assign(silence, { unanswered: 0, answered: 0, found: null, told: null, askAt: node.now.mono });
-    } else if (!place.isLeft && !problems.list.has(about))
-      problem(node, about, wordsOf(node, place, silence.told));
+      Object.assign(silence, { failures: 0, successes: 0, diagnosis: null, reported: null, nextProbeAt: node.now.mono });
+    } else if (!place.isDelisted && !problems.list.has(about))
+      problem(node, about, wordsOf(node, place, silence.reported));
   }
   problem(node, "network", own?.what ?? null);
 }
@@ -122,25 +122,25 @@ function tellCauses(node: NodeState, quiet: readonly ListedAddress[]): void {
 type OwnFault = { readonly what: string; readonly explains: Contact | null };
 
 function ownFault(node: NodeState, silences: readonly Silence[]): OwnFault | null {
-  const { lastHeardAt } = node.gossip.view;
-  const heardAt = lastHeardAt ?? node.life.startedAt;
+  const { lastPacketAt: lastHeardAt } = node.gossip.view;
+  const heardAt = lastHeardAt ?? node.runtime.startedAt;
   // A large cluster always has a peer that is nearly due for probing, so a report can come soon after our own port is
   // closed.
   const isDeaf = silences.some(
-    ({ told, since }) => told !== null && (since > heardAt || !isRecent(node, heardAt)),
+    ({ reported: told, since }) => told !== null && (since > heardAt || !isRecent(node, heardAt)),
   );
   if (isDeaf) {
-    if (node.trust.doubted.size > 0) return null; // datagrams rejected for their key prove that the port is open
-    const running = silences.filter(({ answered }) => answered > 0);
+    if (node.auth.rejected.size > 0) return null; // datagrams rejected for their key prove that the port is open
+    const running = silences.filter(({ successes: answered }) => answered > 0);
     return {
       what: wordsOfNobody(node, lastHeardAt),
       explains: running.length < WITNESSES ? null : "tcp_only",
     };
   }
   const closed = silences.filter(
-    ({ of, unanswered, since }) => of === "tcp" && unanswered > 0 && since > node.peers.pageAt,
+    ({ of, failures: unanswered, since }) => of === "tcp" && unanswered > 0 && since > node.membership.lastPageAt,
   );
-  if (closed.length < WITNESSES || closed.every(({ told }) => told === null)) return null;
+  if (closed.length < WITNESSES || closed.every(({ reported: told }) => told === null)) return null;
   const remedy = `open port ${node.config.port} for TCP in both directions, starting with this server's firewall`;
   return {
     what: `other servers are reachable over UDP, but none is reachable over TCP: ${remedy}`,
@@ -151,7 +151,7 @@ function ownFault(node: NodeState, silences: readonly Silence[]): OwnFault | nul
 /** Returns the identity of the server at an address, or null if none has ever been seen there. */
 function serverAt(node: NodeState, place: ListedAddress): string | null {
   if (isOwnPlace(node, place)) return node.config.machine;
-  return node.gossip.view.twins.get(place.address) ?? place.occupant?.machine ?? place.lastMachine;
+  return node.gossip.view.duplicateIds.get(place.address) ?? place.currentPeer?.machine ?? place.lastMachine;
 }
 
 /** Returns one address for each other server: where it was last seen or, if it was never seen, where it may be. */
@@ -160,7 +160,7 @@ function addressesOfServers(node: NodeState): ReadonlySet<ListedAddress> {
   const places = [...node.gossip.view.listed.values()].toSorted((a, b) => compareText(a.address, b.address));
   const named = places.map((place) => {
     const server = serverAt(node, place);
-    if (server !== null && (place.occupant !== null || !met.has(server))) met.set(server, place);
+    if (server !== null && (place.currentPeer !== null || !met.has(server))) met.set(server, place);
     return { address: place.address, name: place.name, server, place };
   });
   const unmet = Array.from(unmetServers(named), ({ place }) => place);
@@ -174,35 +174,35 @@ function addressesOfServers(node: NodeState): ReadonlySet<ListedAddress> {
 export function answerLacks(node: NodeState, address: Address): void {
   const { listed } = node.gossip.view;
   const isSound = (each: ListedAddress): boolean =>
-    each.occupant !== null && each.silence === null && isHeard(node, each);
+    each.currentPeer !== null && each.probes === null && isHeard(node, each);
   const place = listed.get(address);
   if (place === undefined || !isSound(place)) return;
   const others = [...listed.values()]
     .filter((each) => each !== place && isSound(each))
     .toSorted((a, b) => compareText(a.address, b.address));
   for (const each of [place, ...others.slice(0, WITNESSES)])
-    each.silence = newSilence("tcp", node.now.mono, AGAIN_MS);
+    each.probes = newSilence("tcp", node.now.mono, AGAIN_MS);
 }
 
 /** A listed address has answered over TCP. Probes that failed before no longer indicate a closed port: it may have been down. */
 export function pageCame(node: NodeState, address: Address): void {
   const place = node.gossip.view.listed.get(address);
   if (place === undefined || isOwnPlace(node, place)) return;
-  node.peers.pageAt = node.now.mono;
-  if (place.silence?.of === "tcp" && place.silence.told === null)
-    Object.assign(place.silence, { unanswered: 0, found: null });
+  node.membership.lastPageAt = node.now.mono;
+  if (place.probes?.of === "tcp" && place.probes.reported === null)
+    Object.assign(place.probes, { failures: 0, diagnosis: null });
 }
 
 function newSilence(of: Silence["of"], now: MonoMs, wait: number): Silence {
   const askAt = (now + wait) as MonoMs;
-  const nothing = { unanswered: 0, answered: 0, isAsked: false, failedAt: now, found: null, told: null };
-  return { of, since: now, askAt, ...nothing };
+  const nothing = { failures: 0, successes: 0, isInFlight: false, failedAt: now, diagnosis: null, reported: null };
+  return { of, since: now, nextProbeAt: askAt, ...nothing };
 }
 
-export function isOwnPlace({ gossip, peers, config }: NodeState, place: ListedAddress): boolean {
+export function isOwnPlace({ gossip, membership: peers, config }: NodeState, place: ListedAddress): boolean {
   const { address, lastMachine, name } = place;
-  if (gossip.view.twins.has(address)) return false;
-  if (gossip.view.selfTold.has(address) || peers.ownAddresses.has(address) || lastMachine === config.machine)
+  if (gossip.view.duplicateIds.has(address)) return false;
+  if (gossip.view.loggedOwnAddresses.has(address) || peers.ownAddresses.has(address) || lastMachine === config.machine)
     return true;
   // Fall back on the host name, because a server behind NAT may be unable to reach its own address.
   return lastMachine === null && name === config.hostname;
@@ -218,56 +218,56 @@ function isHeard(node: NodeState, place: ListedAddress): boolean {
 }
 
 function silenceOver(node: NodeState, place: ListedAddress): void {
-  if (place.silence === null) return;
-  if (place.silence.told !== null) problem(node, aboutPeer(place.address), null);
-  place.silence = null;
+  if (place.probes === null) return;
+  if (place.probes.reported !== null) problem(node, aboutPeer(place.address), null);
+  place.probes = null;
 }
 
 function tell(node: NodeState, place: ListedAddress, silence: Silence, isServer: boolean): void {
   // A server that has just died still counts as seen. Only a packet after the failed probe proves that just TCP is
   // blocked.
-  const isSure = silence.of === "udp" || (place.heardAt ?? 0) > silence.failedAt;
-  const what = isServer ? (isSure ? silence.found : silence.told) : null;
-  if (what === silence.told) return;
-  silence.told = what;
+  const isSure = silence.of === "udp" || (place.lastSeenAt ?? 0) > silence.failedAt;
+  const what = isServer ? (isSure ? silence.diagnosis : silence.reported) : null;
+  if (what === silence.reported) return;
+  silence.reported = what;
   problem(node, aboutPeer(place.address), null); // the new diagnosis is reported at the end of the round
 }
 
 function ask(node: NodeState, place: ListedAddress, silence: Silence): void {
-  if (node.peers.silentAsks >= node.config.limits.silentAsksMax) return;
-  node.peers.silentAsks += 1;
-  silence.isAsked = true;
+  if (node.membership.probesInFlight >= node.config.limits.silentAsksMax) return;
+  node.membership.probesInFlight += 1;
+  silence.isInFlight = true;
   const isEarly = heardThere(node.gossip.view, place) === null && isRecent(node, silence.since);
-  const again = silence.told !== null ? LATER_MS : isEarly ? EARLY_MS : AGAIN_MS;
-  silence.askAt = (node.now.mono + again) as MonoMs;
+  const again = silence.reported !== null ? LATER_MS : isEarly ? EARLY_MS : AGAIN_MS;
+  silence.nextProbeAt = (node.now.mono + again) as MonoMs;
   const { address } = place;
   // Also ping the peer over UDP: if only its TCP responses arrive, datagrams are being lost. When we are diagnosing TCP
   // in a small cluster, the regular gossip of the next round serves the same purpose.
-  const isGreeted = place.occupant !== null && (silence.of === "udp" || isLarge(node.gossip.view));
-  if (isGreeted) askPlace(node.gossip.view, place, node.now.mono, node.life.prng, node.out);
-  node.out.push({
+  const isGreeted = place.currentPeer !== null && (silence.of === "udp" || isLarge(node.gossip.view));
+  if (isGreeted) askPlace(node.gossip.view, place, node.now.mono, node.runtime.prng, node.effects);
+  node.effects.push({
     kind: "http_get",
-    op: operation(node.life.operations, { kind: "silent", address }),
+    op: operation(node.runtime.operations, { kind: "silent", address }),
     address,
     // Prefer a short page, which shows that the port is open even if large packets are being lost.
-    path: silence.of === "tcp" && place.occupant?.features != null ? "/livez" : "/status/",
+    path: silence.of === "tcp" && place.currentPeer?.features != null ? "/livez" : "/status/",
   });
 }
 
 export function readSilent(node: NodeState, address: Address, body: Uint8Array | null): void {
-  node.peers.silentAsks -= 1;
+  node.membership.probesInFlight -= 1;
   const place = node.gossip.view.listed.get(address);
-  const silence = place?.silence ?? null;
+  const silence = place?.probes ?? null;
   if (place === undefined || silence === null) return;
-  silence.isAsked = false;
+  silence.isInFlight = false;
   const isAnswered = silence.of === "tcp" ? body !== null : pageOf(body) !== null;
   if (isAnswered && silence.of === "tcp") return silenceOver(node, place);
-  silence.unanswered = isAnswered ? 0 : silence.unanswered + 1;
-  silence.answered = isAnswered ? silence.answered + 1 : 0;
+  silence.failures = isAnswered ? 0 : silence.failures + 1;
+  silence.successes = isAnswered ? silence.successes + 1 : 0;
   if (!isAnswered) silence.failedAt = node.now.mono;
   if (heardThere(node.gossip.view, place) === null && isRecent(node, silence.since)) return;
-  if (silence.unanswered >= TRIES) silence.found = silence.of === "tcp" ? "udp_only" : "unreachable";
-  else if (silence.answered >= TRIES) silence.found = "tcp_only";
+  if (silence.failures >= TRIES) silence.diagnosis = silence.of === "tcp" ? "udp_only" : "unreachable";
+  else if (silence.successes >= TRIES) silence.diagnosis = "tcp_only";
 }
 
 /** Handles a new peer list: clears the problems of removed addresses, and reports names that did not resolve. */
@@ -286,7 +286,7 @@ export function namesTold(
     if (!about.startsWith(PEER)) continue;
     const name = about.slice(PEER.length);
     const place = node.gossip.view.listed.get(name as Address);
-    if (!names.has(name) && (place === undefined || place.isLeft)) problem(node, about, null);
+    if (!names.has(name) && (place === undefined || place.isDelisted)) problem(node, about, null);
   }
   for (const [name, what] of names) problem(node, `${PEER}${name}`, `${name}: ${what}`);
 }
@@ -306,7 +306,7 @@ function wordsOf(node: NodeState, place: ListedAddress, contact: Contact): strin
   if (contact === "udp_only") return words;
   const key =
     node.config.security.mode === "closed" ? ", and that both servers have the same cluster.key" : "";
-  const newcomers = contact === "tcp_only" ? newcomersOf(node.gossip.view, node.life.clock.mono) : [];
+  const newcomers = contact === "tcp_only" ? newcomersOf(node.gossip.view, node.runtime.clock.mono) : [];
   const others = `; this server is dropping datagrams from ${newcomers.join(", ")}: if that is the peer's address, add it to peers.txt`;
   return `${words}${key}${newcomers.length === 0 ? "" : others}`;
 }
@@ -325,12 +325,12 @@ export function silentPlaces(node: NodeState): readonly ListedAddress[] {
     .filter(
       (place) =>
         heardThere(node.gossip.view, place) === null ||
-        (place.silence?.of === "udp" && place.silence.told !== null),
+        (place.probes?.of === "udp" && place.probes.reported !== null),
     )
     .toSorted((a, b) => compareText(a.address, b.address));
 }
 
 /** Converts a monotonic time to a wall-clock time in RFC 3339 format. */
-export function wallTime({ life: { clock } }: Pick<NodeState, "life">, at: MonoMs): string {
+export function wallTime({ runtime: { clock } }: Pick<NodeState, "runtime">, at: MonoMs): string {
   return rfc3339(Math.round(clock.wall - (clock.mono - at)));
 }

@@ -6,27 +6,27 @@ import type { Address, Digest, ImageId, MachineId, MonoMs, Now, VPath } from "..
 
 export type PeersState = {
   /** A random ID for this process, shown as "run" on the status page. It lets the server recognise its own page. */
-  readonly run: string;
+  readonly incarnationId: string;
   /** The addresses in the peer list that lead to this server itself. */
   readonly ownAddresses: Set<Address>;
   /** The process last seen on the status page of each listed address whose machine ID we have had to verify. */
-  readonly runs: Map<Address, Run>;
+  readonly incarnations: Map<Address, Run>;
   readonly clocks: PeerClocks;
   /** Whether each peer runs 0.6.12. Peers are probed only when an image has a file name that is not UTF-8. */
-  readonly dialects: Map<Address, Dialect>;
+  readonly peerVersions: Map<Address, Dialect>;
   /**
    * The digests of config lists that we do not have, by peer address. Each list is fetched from the peer's status page.
    */
-  readonly configNews: Map<Address, { readonly digest: Digest; readonly isAsked: boolean }>;
+  readonly unknownConfigs: Map<Address, { readonly digest: Digest; readonly isInFlight: boolean }>;
   /**
    * The number of failure detector probes in flight, followed by the address at which the next round of pings starts.
    */
-  silentAsks: number;
-  silentFrom: string;
+  probesInFlight: number;
+  pingCursor: string;
   /** Silent peers that are not reported individually, because another problem already explains their silence. */
-  readonly excused: Set<Address>;
+  readonly explainedSilences: Set<Address>;
   /** When a status page last arrived from any other server. */
-  pageAt: MonoMs;
+  lastPageAt: MonoMs;
   /** Recent downloads of 0.6.12 peers, keyed by address and path. */
   readonly legacyDownloads: Map<string, LegacyDownload>;
 };
@@ -63,7 +63,7 @@ export type LegacyPushTag = {
 export type Run = {
   readonly machine: MachineId;
   /** The random process ID. Empty for 0.6.12, which reports none. */
-  readonly text: string;
+  readonly id: string;
   readonly since: MonoMs;
   readonly until: MonoMs;
 };
@@ -73,19 +73,19 @@ export type Dialect = {
   /** True for this implementation, false for 0.6.12, and null until the first response. */
   isOurs: boolean | null;
   /** When the last probe was sent. The result can go stale, because the server at an address may be replaced. */
-  askedAt: MonoMs;
-  isAsked: boolean;
+  probedAt: MonoMs;
+  isInFlight: boolean;
   /** When a connection with the server's host last opened or closed, which invalidates earlier probes. */
-  doubtedAt: MonoMs;
+  invalidatedAt: MonoMs;
 };
 
 /** Clock samples from a few peers, for detecting skew. */
 export type PeerClocks = {
   /** For each sampled peer, the offset of its wall clock from our monotonic clock, and when the sample was taken. */
-  readonly read: Map<MachineId, { readonly zero: number; readonly at: MonoMs }>;
-  askAt: MonoMs;
+  readonly samples: Map<MachineId, { readonly offset: number; readonly at: MonoMs }>;
+  probeAt: MonoMs;
   /** The skew in milliseconds that was last reported as a problem, or null while there is none. */
-  told: number | null;
+  reportedSkewMs: number | null;
 };
 
 /** An outstanding request for a peer's status page. `kind` is its purpose, where "dialect" means version detection. */
@@ -104,16 +104,16 @@ const FIRST_CLOCK_MS = 2_000;
 
 export function createPeers(now: Now, run: string): PeersState {
   return {
-    run,
+    incarnationId: run,
     ownAddresses: new Set(),
-    runs: new Map(),
-    clocks: { read: new Map(), askAt: (now.mono + FIRST_CLOCK_MS) as MonoMs, told: null },
-    dialects: new Map(),
-    configNews: new Map(),
-    silentAsks: 0,
-    silentFrom: "",
-    excused: new Set(),
-    pageAt: now.mono,
+    incarnations: new Map(),
+    clocks: { samples: new Map(), probeAt: (now.mono + FIRST_CLOCK_MS) as MonoMs, reportedSkewMs: null },
+    peerVersions: new Map(),
+    unknownConfigs: new Map(),
+    probesInFlight: 0,
+    pingCursor: "",
+    explainedSilences: new Set(),
+    lastPageAt: now.mono,
     legacyDownloads: new Map(),
   };
 }

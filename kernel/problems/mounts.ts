@@ -39,7 +39,7 @@ export function reportMounts(node: NodeState, places: readonly Space[]): void {
  * path.
  */
 export function refreshMounts(node: NodeState, path: VPath): void {
-  if (node.problems.list.has(`${ABOUT}${path}`)) node.out.push({ kind: "measure_space" });
+  if (node.problems.list.has(`${ABOUT}${path}`)) node.effects.push({ kind: "measure_space" });
 }
 
 function describeMounts(mounts: readonly string[]): string {
@@ -63,10 +63,10 @@ function imageAround(node: NodeState, { key, numLevels }: DirectoryConfig, mount
   const tree = byteStringOfText(nameOf(path));
   const isTree = (image: VPath, stage: string): boolean =>
     parentOf(image) === parentOf(path) && stageName(nameOf(image), stage) === tree;
-  const kept = [...node.history.kept.keys()].find((image) =>
+  const kept = [...node.history.retained.keys()].find((image) =>
     keptAt(node.history, image).some(({ stage }) => isTree(image, stage)),
   );
-  const owner = kept ?? node.chores.oldTrees.find((old) => isTree(old.path, old.stage))?.path;
+  const owner = kept ?? node.gc.oldTrees.find((old) => isTree(old.path, old.stage))?.path;
   if (owner !== undefined) return owner;
   // `PREFIX.NAME.TAG` is either a foreign directory that an upload moved aside, or a tree that is being deleted.
   const prefix = [FOREIGN, TRASH].find((each) => tree.startsWith(each));

@@ -23,17 +23,17 @@ const SIGHTINGS_MAX = 100;
  * @returns When the problem was first observed, or null if there are too many problems to record it.
  */
 export function tellSeen(node: NodeState, about: About, what: string): MonoMs | null {
-  if (!node.problems.sightings.hasPlace(about, SIGHTINGS_MAX)) return null;
-  const before = node.problems.sightings.get(about);
+  if (!node.problems.expiring.hasCapacityFor(about, SIGHTINGS_MAX)) return null;
+  const before = node.problems.expiring.get(about);
   const until = (node.now.mono + lastingMs(node.config.limits)) as MonoMs;
-  if (before !== undefined && before.toldUntil > node.now.mono && node.problems.list.get(about) !== what) {
-    node.problems.sightings.set(about, { ...before, until });
+  if (before !== undefined && before.messageUntil > node.now.mono && node.problems.list.get(about) !== what) {
+    node.problems.expiring.set(about, { ...before, until });
     return before.since;
   }
   problem(node, about, what);
   if (!node.problems.list.has(about)) return null;
   const since = before?.since ?? node.now.mono;
-  node.problems.sightings.set(about, { since, until, toldUntil: until });
+  node.problems.expiring.set(about, { since, until, messageUntil: until });
   return since;
 }
 
@@ -51,11 +51,11 @@ function lastingMs({ containedMs, listingIntervalMs }: Limits): number {
  * kept.
  */
 export function endSeen(node: NodeState, about: About): void {
-  if (node.problems.sightings.has(about)) problem(node, about, null);
+  if (node.problems.expiring.has(about)) problem(node, about, null);
 }
 
 /** Clears the problems that have not been observed recently. Called once per gossip round. */
 export function endUnseen(node: NodeState): void {
-  for (const [about, { until }] of node.problems.sightings)
+  for (const [about, { until }] of node.problems.expiring)
     if (until <= node.now.mono) problem(node, about, null);
 }

@@ -5,9 +5,9 @@ import type { StartCheck } from "../storage/start-checks.ts";
 
 export type ProblemsState = {
   readonly list: ByAbout<string>;
-  readonly telling: Telling;
+  readonly log: Telling;
   /** Expiry times of the problems that last only while they keep being observed. */
-  readonly sightings: ByAbout<Sighting>;
+  readonly expiring: ByAbout<Sighting>;
   /** The findings that make up each `start:` problem. An entry is stale if its problem has been cleared. */
   readonly startFindings: Map<About, readonly StartFinding[]>;
 };
@@ -24,18 +24,18 @@ export type StartFinding = {
 };
 
 /**
- * Lifetime of an expiring problem. `toldUntil` is when its current message expires, after which another cause may
+ * Lifetime of an expiring problem. `messageUntil` is when its current message expires, after which another cause may
  * replace it.
  */
-export type Sighting = { readonly since: MonoMs; readonly until: MonoMs; readonly toldUntil: MonoMs };
+export type Sighting = { readonly since: MonoMs; readonly until: MonoMs; readonly messageUntil: MonoMs };
 
 /** Tracks which problems have been written to the log. */
 export type Telling = {
   /** Problems that were raised, changed or cleared since they were last logged. */
   readonly changed: Set<About>;
-  readonly told: Map<About, Told>;
+  readonly logged: Map<About, Told>;
   /** Logged problems that were cleared but are not yet logged as resolved, oldest first. */
-  readonly gone: Map<About, MonoMs>;
+  readonly cleared: Map<About, MonoMs>;
 };
 
 type Told = {
@@ -50,8 +50,8 @@ const PROBLEMS_MAX = 1_000;
 export function createProblems(): ProblemsState {
   return {
     list: new ByAbout(),
-    telling: { changed: new Set(), told: new Map(), gone: new Map() },
-    sightings: new ByAbout(),
+    log: { changed: new Set(), logged: new Map(), cleared: new Map() },
+    expiring: new ByAbout(),
     startFindings: new Map(),
   };
 }
@@ -62,10 +62,10 @@ export function problem(
   about: About,
   what: string | null,
 ): void {
-  problems.sightings.delete(about);
+  problems.expiring.delete(about);
   if (what === null) {
     if (!problems.list.delete(about)) return;
-  } else if (problems.list.hasPlace(about, PROBLEMS_MAX)) problems.list.set(about, what);
+  } else if (problems.list.hasCapacityFor(about, PROBLEMS_MAX)) problems.list.set(about, what);
   else return;
-  problems.telling.changed.add(about);
+  problems.log.changed.add(about);
 }

@@ -28,14 +28,14 @@ const GONE_MAX = 1_000;
  * feedback.
  */
 export function problemAnew(node: NodeState, about: About, what: string | null): void {
-  node.problems.telling.told.get(about)?.texts.splice(0);
+  node.problems.log.logged.get(about)?.texts.splice(0);
   problem(node, about, what);
 }
 
 /** Logs the problems that were raised or changed. Called after every event. */
 export function tellProblems(node: NodeState): void {
-  const { list, telling } = node.problems;
-  const { changed, told, gone } = telling;
+  const { list, log: telling } = node.problems;
+  const { changed, logged: told, cleared: gone } = telling;
   if (changed.size === 0) return;
   for (const about of changed) {
     const what = list.get(about);
@@ -58,7 +58,7 @@ export function tellProblems(node: NodeState): void {
 
 /** Logs problems as resolved once they have stayed cleared for long enough. Also called once per gossip round. */
 export function tellEnded(node: NodeState): void {
-  const { told, gone } = node.problems.telling;
+  const { logged: told, cleared: gone } = node.problems.log;
   for (const [about, at] of gone) {
     if (node.now.mono - at < GONE_MS && gone.size <= GONE_MAX) return;
     gone.delete(about);

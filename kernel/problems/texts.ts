@@ -26,7 +26,7 @@ export function aboutImages(key: string): About {
 export function missingOver(node: NodeState, path: VPath): boolean {
   if (!endMissing(node.catalog, path)) return false;
   const key = keyOf(path);
-  for (const [other, { isMissing }] of node.catalog.rare) if (isMissing && keyOf(other) === key) return true;
+  for (const [other, { isMissing }] of node.catalog.sparse) if (isMissing && keyOf(other) === key) return true;
   problem(node, aboutImages(key), null);
   return true;
 }
@@ -88,7 +88,7 @@ export function removalsOver(node: NodeState): void {
   for (const about of node.problems.list.keys()) {
     if (!about.startsWith(REMOVAL)) continue;
     const path = about.slice(REMOVAL.length) as VPath;
-    const isWanted = rareAt(catalog.rare, path).isHidden || getEntry(catalog, path).work === "removing";
+    const isWanted = rareAt(catalog.sparse, path).isHidden || getEntry(catalog, path).work === "removing";
     if (!isWanted) problem(node, about, null);
   }
 }
@@ -196,7 +196,7 @@ export function offerUnsigned(node: NodeState, { path, version }: Upload): void 
   if (isHere(node, path, version)) return;
   const about: About = `upload-keys of ${keyOf(path)}`;
   // A missing key file is already reported and may be the cause.
-  if (node.problems.list.has(about) && !node.problems.sightings.has(about)) return;
+  if (node.problems.list.has(about) && !node.problems.expiring.has(about)) return;
   const signed = rfc3339(version.timestamp).slice(0, 16).replace("T", " ");
   const what = `${path}: another server has a version signed on ${signed} UTC, but not by any key that was valid on this server at that time`;
   const retired = `if you removed the key, add it to retired-keys/master.key (or to retired-keys/NAME.key if it was in keys/NAME.key) as: ${lineOfRetired(version.timestamp, node.now)}`;

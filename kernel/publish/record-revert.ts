@@ -43,7 +43,7 @@ export function scheduleRevert(
   write: FailedWrite,
   failure: DiskFailure | null,
 ): void {
-  const { reverts } = node.publish;
+  const { reverts } = node.admission;
   const before = reverts.get(path);
   if (failure !== null && CODES_WITHOUT_WRITE.includes(failure.code)) return;
   if (before === undefined && reverts.size >= PENDING_REVERTS_MAX) return;
@@ -68,7 +68,7 @@ function remember<Item>(items: Item[], item: Item): void {
 
 /** Retries the pending reverts whose backoff has expired. Called once per gossip round. */
 export function retryReverts(node: NodeState): void {
-  for (const [path, revert] of node.publish.reverts) startRevert(node, path, revert);
+  for (const [path, revert] of node.admission.reverts) startRevert(node, path, revert);
 }
 
 function startRevert(node: NodeState, path: VPath, revert: PendingRevert): void {
@@ -76,16 +76,16 @@ function startRevert(node: NodeState, path: VPath, revert: PendingRevert): void 
   const directory = directoryFor(node.config, path);
   if (typeof directory === "string") {
     // The directory is no longer served. If it returns, its catalog entries are loaded from the database anyway.
-    node.publish.reverts.delete(path);
+    node.admission.reverts.delete(path);
     return;
   }
   revert.isRunning = true;
   disk(node, { kind: "revert_records", path }, buildRequest(node, { path, root: directory.root }, revert));
 }
 
-function isWriteInFlight({ catalog, publish }: NodeState, path: VPath): boolean {
+function isWriteInFlight({ catalog, admission: publish }: NodeState, path: VPath): boolean {
   const { work } = getEntry(catalog, path);
-  const [ticket] = publish.turns.get(path) ?? [];
+  const [ticket] = publish.queues.get(path) ?? [];
   return (
     work === "committing" || work === "removing" || (ticket !== undefined && publish.storing.has(ticket))
   );
@@ -93,8 +93,8 @@ function isWriteInFlight({ catalog, publish }: NodeState, path: VPath): boolean 
 
 function buildRequest(node: NodeState, place: Place, revert: PendingRevert): DiskRequest {
   const { path } = place;
-  const { committed, promised } = getEntry(node.catalog, path);
-  const { published, floor } = rareAt(node.catalog.rare, path);
+  const { committed, pending: promised } = getEntry(node.catalog, path);
+  const { published, floor } = rareAt(node.catalog.sparse, path);
   return {
     kind: "revert_records",
     place,
@@ -120,7 +120,7 @@ function newestOf(versions: readonly (Rank | null)[]): Rank | null {
 }
 
 export function revertFinished(node: NodeState, path: VPath, result: DiskResult): void {
-  const revert = node.publish.reverts.get(path);
+  const revert = node.admission.reverts.get(path);
   if (revert === undefined) return;
   const { isOutdated } = revert;
   revert.isRunning = false;
@@ -131,7 +131,7 @@ export function revertFinished(node: NodeState, path: VPath, result: DiskResult)
     revert.failure = result;
     revert.retryAt = againAt(revert.attempts++, node.now);
   } else if (isOutdated) startRevert(node, path, revert);
-  else node.publish.reverts.delete(path);
+  else node.admission.reverts.delete(path);
 }
 
 /**
@@ -140,7 +140,7 @@ export function revertFinished(node: NodeState, path: VPath, result: DiskResult)
  * error is retried indefinitely.
  */
 export function attributeToPendingRevert(node: NodeState, path: VPath, result: DiskResult): DiskResult {
-  const revert = result.ok || result.code !== "stage_incomplete" ? undefined : node.publish.reverts.get(path);
+  const revert = result.ok || result.code !== "stage_incomplete" ? undefined : node.admission.reverts.get(path);
   if (revert === undefined) return result;
   revert.retryAt = node.now.mono;
   return revert.failure ?? result;

@@ -36,7 +36,7 @@ export type PendingUpload = Upload & {
   readonly keys: readonly PublicKey[];
   tried: number;
   /** The batch of keys that is currently being verified. */
-  trying: readonly PublicKey[];
+  currentKeys: readonly PublicKey[];
   /** The upload's valid signatures, each with the keys that verify it. */
   readonly verified: { readonly signature: Uint8Array; readonly by: readonly PublicKey[] }[];
 };
@@ -46,7 +46,7 @@ export type Storing =
   /** A new upload record. Its download replaces the download of `superseded`, if any. */
   | { readonly kind: "promised"; readonly promised: Promised; readonly superseded: Promised | null }
   /** The image is already committed or downloading, so at most its signatures change. */
-  | { readonly kind: "signatures"; readonly version: Version; readonly at: "committed" | "promised" };
+  | { readonly kind: "signatures"; readonly version: Version; readonly at: "committed" | "pending" };
 
 export type DiskFailure = Extract<DiskResult, { readonly ok: false }>;
 
@@ -68,7 +68,7 @@ export type PendingRevert = {
 export type PublishState = {
   readonly uploads: Map<Ticket, PendingUpload>;
   /** Queue of verified uploads for each path. Only the upload at the head is evaluated and stored. */
-  readonly turns: Map<VPath, Ticket[]>;
+  readonly queues: Map<VPath, Ticket[]>;
   readonly storing: Map<Ticket, Storing>;
   readonly reverts: Map<VPath, PendingRevert>;
   /** Keys that recently signed uploads, most recent first. */
@@ -79,7 +79,7 @@ export type PublishState = {
 export function createPublish(): PublishState {
   return {
     uploads: new Map(),
-    turns: new Map(),
+    queues: new Map(),
     storing: new Map(),
     reverts: new Map(),
     signers: [],

@@ -20,8 +20,8 @@ function receiptOf(node: NodeState, path: VPath, image: ImageId) {
 
 function tell(node: NodeState, conn: ConnId, told: Told, hooks: HookReport | null): void {
   if (!mayHearOf(node, conn, told.path)) return;
-  const notification = hooks !== null && speaks(node.links, conn, "hooks") ? { ...told, hooks } : told;
-  send(node.links, conn, { kind: "notification", notification }, node.out);
+  const notification = hooks !== null && speaks(node.connections, conn, "hooks") ? { ...told, hooks } : told;
+  send(node.connections, conn, { kind: "notification", notification }, node.effects);
 }
 
 /**
@@ -33,8 +33,8 @@ const EXPLAINED: readonly string[] = ["no_space", "cluster_abort_no_file_source"
 export function tellAborted(node: NodeState, path: VPath, image: ImageId, reason: string): void {
   const hooks = reportOf(node, path, image);
   const problem = EXPLAINED.includes(reason) ? node.problems.list.get(`download ${path}`) : undefined;
-  for (const conn of servers(node.watch, image)) {
-    const detail = problem !== undefined && speaks(node.links, conn, "hooks") ? { detail: problem } : {};
+  for (const conn of servers(node.receipts, image)) {
+    const detail = problem !== undefined && speaks(node.connections, conn, "hooks") ? { detail: problem } : {};
     tell(node, conn, { type: "AbortedImage", ...receiptOf(node, path, image), reason, ...detail }, hooks);
   }
 }
@@ -43,7 +43,7 @@ export function tellAborted(node: NodeState, path: VPath, image: ImageId, reason
 export function sendReceipts(node: NodeState, path: VPath, image: ImageId): void {
   if (isOwing(node, path, image)) return;
   const hooks = reportOf(node, path, image);
-  for (const conn of toldAbout(node.watch, path, image))
+  for (const conn of toldAbout(node.receipts, path, image))
     tell(node, conn, { type: "ReceivedImage", ...receiptOf(node, path, image) }, hooks);
 }
 
@@ -63,15 +63,15 @@ export function forwardReceipt(
 ): boolean {
   const { machine, name: hostname } = peer;
   let isForAll = true;
-  for (const conn of toldAbout(node.watch, path, image)) {
-    if (timestamp !== undefined && timestamp < signedBy(node.watch, conn, path)) {
+  for (const conn of toldAbout(node.receipts, path, image)) {
+    if (timestamp !== undefined && timestamp < signedBy(node.receipts, conn, path)) {
       isForAll = false;
       continue;
     }
-    const isFirst = isNews(node.watch, conn, path, image, machine);
+    const isFirst = isNews(node.receipts, conn, path, image, machine);
     // Forward a second receipt if it adds hook results, which the peer's first message may have lacked.
-    const isMore = hooks !== undefined && isNews(node.watch, conn, path, image, `hooks of ${machine}`);
-    if (!isFirst && !(isMore && speaks(node.links, conn, "hooks"))) continue;
+    const isMore = hooks !== undefined && isNews(node.receipts, conn, path, image, `hooks of ${machine}`);
+    if (!isFirst && !(isMore && speaks(node.connections, conn, "hooks"))) continue;
     const receipt = { image, path, machine, hostname, forwarded: true } as const;
     tell(node, conn, { type: "ReceivedImage", ...receipt }, hooks ?? null);
   }
@@ -90,8 +90,8 @@ export function forwardRefusal(
   const head = headOf(getEntry(node.catalog, path));
   if (timestamp !== null && head?.image === image && head.timestamp > timestamp) return;
   const { machine, name: hostname } = peer;
-  for (const conn of servers(node.watch, image)) {
-    if (!isNews(node.watch, conn, path, image, `refused ${machine}`)) continue;
+  for (const conn of servers(node.receipts, image)) {
+    if (!isNews(node.receipts, conn, path, image, `refused ${machine}`)) continue;
     const receipt = { image, path, machine, hostname, forwarded: true } as const;
     tell(node, conn, { type: "AbortedImage", ...receipt, reason }, hooks);
   }

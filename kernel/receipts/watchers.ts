@@ -18,13 +18,13 @@ type Own = {
   readonly paths: Map<VPath, number>;
   readonly images: Set<ImageId>;
   /** The share of each image that this server should request from the client first. */
-  readonly parts: Map<ImageId, Part>;
+  readonly shares: Map<ImageId, Part>;
   /** Images for which an upload on this connection was accepted. */
   readonly uploaded: Set<ImageId>;
   /**
    * Receipts already sent to the client: for the latest image at each path, the servers that were reported to have it.
    */
-  readonly told: Map<VPath, { readonly image: ImageId; readonly machines: Set<string> }>;
+  readonly notified: Map<VPath, { readonly image: ImageId; readonly machines: Set<string> }>;
 };
 
 export type WatchState = {
@@ -72,7 +72,7 @@ export function watchPath(
   const own = ownOf(state, conn);
   if (!own.paths.has(path) && own.paths.size >= boundOf(state.paths, limits)) return false;
   own.paths.set(path, timestamp);
-  own.told.delete(path); // a repeated upload gets its receipts again
+  own.notified.delete(path); // a repeated upload gets its receipts again
   addTo(state.paths, path, conn);
   return true;
 }
@@ -87,7 +87,7 @@ export function declareImage(
 ): boolean {
   const own = ownOf(state, conn);
   if (!own.images.has(image) && own.images.size >= boundOf(state.images, limits)) return false;
-  if (part !== undefined) own.parts.set(image, part);
+  if (part !== undefined) own.shares.set(image, part);
   own.images.add(image);
   addTo(state.images, image, conn);
   return true;
@@ -106,7 +106,7 @@ export function uploadedImage(state: WatchState, conn: ConnId, image: ImageId, l
 }
 
 export function partOf(state: WatchState, conn: ConnId, image: ImageId): Part | null {
-  return state.byConn.get(conn)?.parts.get(image) ?? null;
+  return state.byConn.get(conn)?.shares.get(image) ?? null;
 }
 
 export function isUploader(state: WatchState, conn: ConnId, image: ImageId): boolean {
@@ -153,7 +153,7 @@ export function isNews(
   image: ImageId,
   machine: MachineId | `${"refused" | "hooks of"} ${MachineId}`,
 ): boolean {
-  const { told } = ownOf(state, conn);
+  const { notified: told } = ownOf(state, conn);
   const before = told.get(path);
   if (before?.image === image) {
     if (before.machines.has(machine)) return false;
@@ -178,9 +178,9 @@ function ownOf(state: WatchState, conn: ConnId): Own {
   const own: Own = state.byConn.get(conn) ?? {
     paths: new Map(),
     images: new Set(),
-    parts: new Map(),
+    shares: new Map(),
     uploaded: new Set(),
-    told: new Map(),
+    notified: new Map(),
   };
   state.byConn.set(conn, own);
   return own;

@@ -17,7 +17,7 @@ export type CompareRules = (name: string) => OfferRules;
 
 export type Decision =
   /**
-   * Nothing needs to be fetched. `learn` holds the peer's signatures of the same image, made at `theirs.timestamp`,
+   * Nothing needs to be fetched. `newSignatures` holds the peer's signatures of the same image, made at `theirs.timestamp`,
    * which we add once verified. `conflict` means that the servers have different images in an append-only directory,
    * which an operator must resolve.
    */
@@ -26,12 +26,12 @@ export type Decision =
       readonly name: string;
       readonly ours: Version;
       readonly theirs: Version;
-      readonly learn: readonly Uint8Array[];
+      readonly newSignatures: readonly Uint8Array[];
       readonly conflict: boolean;
     }
   /**
    * The peer is ahead. `present` means that this image is already committed here, so only a running download must be
-   * cancelled. If `isWelcome` is false the version is not fetched, but it still counts when retention decides which
+   * cancelled. If `isAcceptable` is false the version is not fetched, but it still counts when retention decides which
    * images to keep.
    */
   | {
@@ -40,7 +40,7 @@ export type Decision =
       readonly ours: Version | null;
       readonly theirs: Version;
       readonly present: boolean;
-      readonly isWelcome: boolean;
+      readonly isAcceptable: boolean;
     }
   /** We are ahead, or the peer has no image with this name, so it should be notified. */
   | { readonly kind: "yield"; readonly name: string; readonly ours: Version; readonly theirs: Version | null }
@@ -81,20 +81,20 @@ function decide(name: string, entry: Entry, theirs: Version, rules: OfferRules):
     case "same": {
       const { ours } = weighed;
       const learn = ours.timestamp === theirs.timestamp ? learnOf(ours, theirs) : theirs.signatures;
-      return { kind: "keep", name, ours, theirs, learn, conflict: false };
+      return { kind: "keep", name, ours, theirs, newSignatures: learn, conflict: false };
     }
     case "conflict":
-      return { kind: "keep", name, ours: weighed.ours, theirs, learn: [], conflict: true };
+      return { kind: "keep", name, ours: weighed.ours, theirs, newSignatures: [], conflict: true };
     case "older":
       return { kind: "yield", name, ours: weighed.ours, theirs };
     case "future":
       return { kind: "future", name, theirs };
     case "newer": {
       const { ours, isCommitted } = weighed;
-      return { kind: "take", name, ours, theirs, present: isCommitted, isWelcome: true };
+      return { kind: "take", name, ours, theirs, present: isCommitted, isAcceptable: true };
     }
     case "unwelcome":
-      return { kind: "take", name, ours: headOf(entry), theirs, present: false, isWelcome: false };
+      return { kind: "take", name, ours: headOf(entry), theirs, present: false, isAcceptable: false };
     default:
       return unreachable(weighed);
   }

@@ -18,7 +18,7 @@ type Glance = {
   readonly at: MonoMs;
   readonly since: MonoMs;
   /** Backoff for a peer that is far behind: its full listing is not requested again before this time. */
-  readonly restUntil: number;
+  readonly backoffUntil: number;
 };
 
 /** The last listing request to each peer, keyed by base directory and peer address. */
@@ -46,7 +46,7 @@ export function chooseQuestion(
   { gossipIntervalMs }: Limits,
 ): "newest" | "whole" | "none" {
   const ofBase = glances.get(base) ?? new Map<Address, Glance>();
-  const { since = now, restUntil = 0 } = ofBase.get(address) ?? {};
+  const { since = now, backoffUntil: restUntil = 0 } = ofBase.get(address) ?? {};
   const same = [...ofBase.values()].find((each) => each.digest === digest);
   const isEarly = same !== undefined && now - same.at < ROUNDS * gossipIntervalMs;
   const isDue = !givesNewest || (same !== undefined && !isEarly) || now - since >= DIFFERS_MS_MAX;
@@ -56,7 +56,7 @@ export function chooseQuestion(
   }
   if (isDue && now >= restUntil) return "whole";
   if (!givesNewest || same !== undefined) return "none";
-  glances.set(base, ofBase.set(address, { digest, at: now, since, restUntil }));
+  glances.set(base, ofBase.set(address, { digest, at: now, since, backoffUntil: restUntil }));
   return "newest";
 }
 
@@ -70,7 +70,7 @@ export function comparedWhole(glances: Glances, heard: Heard, entries: number, n
   if (entries === 0) return;
   const restUntil = now + Math.min(DIFFERS_MS_MAX, entries * REST_MS);
   const ofBase = glances.get(heard.base) ?? new Map<Address, Glance>();
-  glances.set(heard.base, ofBase.set(heard.address, { digest: null, at: now, since: now, restUntil }));
+  glances.set(heard.base, ofBase.set(heard.address, { digest: null, at: now, since: now, backoffUntil: restUntil }));
 }
 
 /**

@@ -73,22 +73,22 @@ export function newsCame(
   conn: ConnId,
   { path, image, timestamp, signatures, canary }: Extract<Notification, { type: "Follow" }>,
 ): void {
-  const address = node.links.conns.get(conn)?.address;
-  if (address === undefined || !isPeersHost(node.gossip.view, address) || !speaks(node.links, conn, "follow"))
+  const address = node.connections.conns.get(conn)?.address;
+  if (address === undefined || !isPeersHost(node.gossip.view, address) || !speaks(node.connections, conn, "follow"))
     return;
-  if (proofOf(node.links, conn)?.by === "cluster" && !mayTakeNews(node, address)) return;
+  if (proofOf(node.connections, conn)?.by === "cluster" && !mayTakeNews(node, address)) return;
   const version = { timestamp, image, signatures };
   const isSame = (each: Upload | Offer): boolean =>
     each.path === path && compareVersions(each.version, version) === 0;
-  for (const upload of node.publish.uploads.values()) if (isSame(upload)) return;
+  for (const upload of node.admission.uploads.values()) if (isSame(upload)) return;
   if (canary !== undefined) planOffered(node, path, version, canary);
-  const { backlog } = node.reconcile;
+  const { backlog } = node.antiEntropy;
   const base = parentOf(path);
   const directory = base === null ? null : directoryOfBase(node.config, base);
   if (base === null || directory === null || backlog.length >= BACKLOG_MAX || backlog.some(isSame)) return;
   const name = nameOf(path);
   const named: Named = { base, directory, listing: [[name, stateOf(version)]], address, key: OF_FOLLOWER };
-  enqueue(node.reconcile, offersOf(node, named, [[name, getEntry(node.catalog, path)]]).offers);
+  enqueue(node.antiEntropy, offersOf(node, named, [[name, getEntry(node.catalog, path)]]).offers);
 }
 
 /** Compares a peer's entries with our entries (`here`), and returns the decisions and the resulting offers. */
@@ -103,15 +103,15 @@ export function offersOf(
     return {
       appendOnly: named.directory.appendOnly,
       latest,
-      rare: rareAt(node.catalog.rare, path),
-      isListed: () => isListed(node.retention, path),
-      isAlone: () => (node.downloads.running.get(path)?.aloneSince ?? null) !== null,
+      sparse: rareAt(node.catalog.sparse, path),
+      isOnKeepList: () => isListed(node.retention, path),
+      hasNoSource: () => (node.downloads.running.get(path)?.sourceLostSince ?? null) !== null,
     };
   });
   const isWanted = wantedIn(node, named, decisions);
   const offers = decisions.flatMap((decision) => {
     const offer = offerOf(node, named, decision);
-    return offer !== null && (offer.light || isWanted(decision)) ? [offer] : [];
+    return offer !== null && (offer.isSignatureOnly || isWanted(decision)) ? [offer] : [];
   });
   return { decisions, offers };
 }
@@ -132,7 +132,7 @@ function wantedIn(
   const isCleaned = directory.autoClean && offered.length > 0;
   const kept = isCleaned ? keptIn(node.retention, base, directory, node, offered) : null;
   return (decision) =>
-    decision.kind === "take" && decision.isWelcome && (kept === null || kept.has(decision.name));
+    decision.kind === "take" && decision.isAcceptable && (kept === null || kept.has(decision.name));
 }
 
 function offerOf(node: NodeState, { base, address, key }: Named, decision: Decision): Offer | null {
@@ -140,15 +140,15 @@ function offerOf(node: NodeState, { base, address, key }: Named, decision: Decis
   if (path === null) return null;
   switch (decision.kind) {
     case "take":
-      return { path, version: decision.theirs, address, key, light: decision.present };
+      return { path, version: decision.theirs, address, key, isSignatureOnly: decision.present };
     case "keep":
       if (decision.conflict) {
         const until = (node.now.mono + CONFLICT_MS) as MonoMs;
         const { ours, theirs } = decision;
-        node.reconcile.conflicts.set(path, { ours: ours.image, theirs: theirs.image, until });
+        node.antiEntropy.conflicts.set(path, { ours: ours.image, theirs: theirs.image, until });
       }
-      if (decision.learn.length === 0) return null;
-      return { path, version: { ...decision.theirs, signatures: decision.learn }, address, key, light: true };
+      if (decision.newSignatures.length === 0) return null;
+      return { path, version: { ...decision.theirs, signatures: decision.newSignatures }, address, key, isSignatureOnly: true };
     default:
       return null;
   }
@@ -168,12 +168,12 @@ export function offerAgain(node: NodeState): void {
   const bases = new Set<VPath>();
   for (const path of takeUnavoided(node.downloads, node.now.mono)) {
     // Clear the problem. It is reported again if the next attempt fails too.
-    if (!node.downloads.running.has(path) && !node.problems.sightings.has(`download ${path}`))
+    if (!node.downloads.running.has(path) && !node.problems.expiring.has(`download ${path}`))
       problem(node, `download ${path}`, null);
     const base = parentOf(path);
     if (base !== null) bases.add(base);
   }
-  for (const base of bases) forgetContained(node.reconcile, base);
+  for (const base of bases) forgetContained(node.antiEntropy, base);
 }
 
 /**
@@ -182,16 +182,16 @@ export function offerAgain(node: NodeState): void {
  * but does not serve them, or an unresponsive client could delay newer images for minutes each.
  */
 export function admitOffers(node: NodeState): void {
-  if (node.reconcile.backlog.length === 0) return;
+  if (node.antiEntropy.backlog.length === 0) return;
   // The backlog may hold 10,000 offers, so scan it only if something has changed since the last scan.
-  const { admitted } = node.reconcile;
+  const { lastAdmission: admitted } = node.antiEntropy;
   const catalog = node.catalog.revision;
-  const ended = node.publish.nextTicket - node.publish.uploads.size;
+  const ended = node.admission.nextTicket - node.admission.uploads.size;
   const { downloadsInflightMax, downloadsPerBaseMax, pendingUploadsMax, requestMs } = node.config.limits;
   const idle = new Set<Download>();
   for (const each of node.downloads.running.values())
     if (isIdle(each, node.now.mono - requestMs)) idle.add(each);
-  const isOld = admitted.backlog !== node.reconcile.backlog || admitted.catalog !== catalog;
+  const isOld = admitted.backlog !== node.antiEntropy.backlog || admitted.catalog !== catalog;
   if (!isOld && admitted.ended === ended && admitted.idle === idle.size) return;
   const idleOfKey = new Map<string, number>();
   for (const { path } of idle) add(idleOfKey, keyOf(path));
@@ -204,7 +204,7 @@ export function admitOffers(node: NodeState): void {
     add(ofBase, parentOf(path));
   };
   for (const each of node.downloads.running.values()) if (!idle.has(each)) count(each.path);
-  for (const { origin, path } of node.publish.uploads.values()) if (origin.kind === "peer") count(path);
+  for (const { origin, path } of node.admission.uploads.values()) if (origin.kind === "peer") count(path);
   const hasPlace = (path: VPath): boolean => {
     const key = keyOf(path);
     if (!ofKey.has(key)) return true;
@@ -215,12 +215,12 @@ export function admitOffers(node: NodeState): void {
     isAvoided(node.downloads, path, version, node.now.mono) ||
     isRefused(node, path, version) ||
     endedBy(node, path, version) !== null;
-  let pending = node.publish.uploads.size;
+  let pending = node.admission.uploads.size;
   const allows = (offer: Offer): boolean => {
     if (isUnwanted(offer)) return true; // it is dropped immediately and needs no slot
     if (pending >= pendingUploadsMax / 2) return false;
     // A newer image reuses the slot of the running download that it supersedes, which may have no source any more.
-    const needsPlace = !offer.light && !node.downloads.running.has(offer.path);
+    const needsPlace = !offer.isSignatureOnly && !node.downloads.running.has(offer.path);
     if (needsPlace && !hasPlace(offer.path)) return false;
     // An invalid offer must not take a slot, because it starts no download whose end would release the slot.
     if (admit(node, uploadOf(node, offer)).kind === "refused") return true;
@@ -230,13 +230,13 @@ export function admitOffers(node: NodeState): void {
   };
   const offers: Offer[] = [];
   const rest: Offer[] = [];
-  for (const offer of node.reconcile.backlog) (allows(offer) ? offers : rest).push(offer);
-  node.reconcile.backlog = rest;
-  node.reconcile.admitted = { backlog: rest, catalog, ended, idle: idle.size };
+  for (const offer of node.antiEntropy.backlog) (allows(offer) ? offers : rest).push(offer);
+  node.antiEntropy.backlog = rest;
+  node.antiEntropy.lastAdmission = { backlog: rest, catalog, ended, idle: idle.size };
   for (const offer of offers) {
     const { path, version, key } = offer;
     if (isUnwanted(offer)) {
-      decided(node.reconcile, key, node.now.mono, node.config.limits.containedMs);
+      decided(node.antiEntropy, key, node.now.mono, node.config.limits.containedMs);
       if (isRefused(node, path, version)) refusedOffered(node, path, version);
       continue;
     }

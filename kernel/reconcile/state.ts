@@ -21,14 +21,14 @@ export type Asking = {
   /** Number of newest entries requested, or null for the full listing. */
   readonly newest: number | null;
   /** Number of offers from this listing that are still undecided. Null until the listing arrives. */
-  open: number | null;
+  undecided: number | null;
   /** True if the listing matched the gossiped digest, so that the digest can be cached as reconciled afterwards. */
   exact: boolean;
   /**
    * Wall-clock time (Unix milliseconds) at which a future-dated entry of the listing becomes valid. Infinity if there
    * is none.
    */
-  heldUntil: number;
+  recheckAt: number;
   /** True if the peer is missing versions that we have. */
   isBehind: boolean;
   attempts: number;
@@ -42,14 +42,14 @@ export type Offer = {
   readonly address: Address;
   readonly key: Key;
   /** True if the image is already stored, so that only signatures are added and no download is needed. */
-  readonly light: boolean;
+  readonly isSignatureOnly: boolean;
 };
 
 /**
- * A reconciled digest. It expires at `until` or `heldUntil`, whichever is first. `isBehind` means that peers with this
+ * A reconciled digest. It expires at `until` or `recheckAt`, whichever is first. `isBehind` means that peers with this
  * digest are missing some of our versions.
  */
-type Covered = { readonly until: MonoMs; readonly heldUntil: number; readonly isBehind: boolean };
+type Covered = { readonly until: MonoMs; readonly recheckAt: number; readonly isBehind: boolean };
 
 /** The digest of one of our base directories, with the catalog revision and the time at which it was computed. */
 type OwnDigest = { readonly digest: Digest; readonly revision: number; readonly at: UnixMs };
@@ -57,17 +57,17 @@ type OwnDigest = { readonly digest: Digest; readonly revision: number; readonly 
 export type ReconcileState = {
   /** The current digest of each of our base directories. */
   readonly digests: Map<VPath, OwnDigest>;
-  readonly asking: Map<Key, Asking>;
-  readonly contained: Map<Key, Covered>;
-  readonly glances: Glances;
+  readonly inFlight: Map<Key, Asking>;
+  readonly reconciled: Map<Key, Covered>;
+  readonly partialListings: Glances;
   /** Offers that are waiting for a download slot, newest first. */
   backlog: Offer[];
   /** Paths in append-only directories where a peer has a different image. They are shown to the operator. */
   readonly conflicts: Map<VPath, { readonly ours: string; readonly theirs: string; readonly until: MonoMs }>;
   /** When we last notified each peer that it is behind, keyed by address and base directory. */
-  readonly toldAt: Map<string, MonoMs>;
+  readonly lagNotifiedAt: Map<string, MonoMs>;
   /** Snapshot taken when offers were last admitted, used to skip the backlog scan if nothing has changed. */
-  admitted: Admitted;
+  lastAdmission: Admitted;
 };
 
 type Admitted = {
@@ -86,13 +86,13 @@ const ASKING_MS = 60_000;
 export function createReconcile(): ReconcileState {
   return {
     digests: new Map(),
-    asking: new Map(),
-    contained: new Map(),
-    glances: new Map(),
+    inFlight: new Map(),
+    reconciled: new Map(),
+    partialListings: new Map(),
     backlog: [],
     conflicts: new Map(),
-    toldAt: new Map(),
-    admitted: { backlog: [], catalog: 0, ended: 0, idle: 0 },
+    lagNotifiedAt: new Map(),
+    lastAdmission: { backlog: [], catalog: 0, ended: 0, idle: 0 },
   };
 }
 
@@ -109,7 +109,7 @@ export function baseOfKey(key: Key): VPath {
  * requested again.
  */
 export function notCovered(state: ReconcileState, key: Key): void {
-  const asking = state.asking.get(key);
+  const asking = state.inFlight.get(key);
   if (asking !== undefined) asking.exact = false;
 }
 
@@ -118,10 +118,10 @@ export function notCovered(state: ReconcileState, key: Key): void {
  * offer.
  */
 export function decided(state: ReconcileState, key: Key, now: MonoMs, containedMs: number): void {
-  const asking = state.asking.get(key);
-  if (asking === undefined || asking.open === null) return;
-  asking.open -= 1;
-  if (asking.open <= 0) finish(state, key, asking, now, containedMs);
+  const asking = state.inFlight.get(key);
+  if (asking === undefined || asking.undecided === null) return;
+  asking.undecided -= 1;
+  if (asking.undecided <= 0) finish(state, key, asking, now, containedMs);
 }
 
 export function finish(
@@ -131,13 +131,13 @@ export function finish(
   now: MonoMs,
   containedMs: number,
 ): void {
-  state.asking.delete(key);
-  const { exact, heldUntil, isBehind } = asking;
-  if (exact) remember(state, key, { until: (now + containedMs) as MonoMs, heldUntil, isBehind });
+  state.inFlight.delete(key);
+  const { exact, recheckAt: heldUntil, isBehind } = asking;
+  if (exact) remember(state, key, { until: (now + containedMs) as MonoMs, recheckAt: heldUntil, isBehind });
 }
 
 export function remember(state: ReconcileState, key: Key, covered: Covered): void {
-  setNewest(state.contained, key, covered, CONTAINED_MAX);
+  setNewest(state.reconciled, key, covered, CONTAINED_MAX);
 }
 
 /** Invalidates the reconciled digests of a base directory, for example after a download there was aborted. */
@@ -161,7 +161,7 @@ export function forgetAllContained(state: ReconcileState): void {
 /** Discards all anti-entropy state of a directory that is no longer served. */
 export function forgetBasesOf(state: ReconcileState, key: string): void {
   forgetContainedOf(state, key);
-  for (const paths of [state.digests, state.conflicts, state.glances])
+  for (const paths of [state.digests, state.conflicts, state.partialListings])
     for (const path of paths.keys()) if (keyOf(path) === key) paths.delete(path);
 }
 
@@ -170,8 +170,8 @@ export function forgetBasesOf(state: ReconcileState, key: string): void {
  * decisions are outdated.
  */
 function forget(state: ReconcileState, isMeant: (base: VPath) => boolean): void {
-  for (const key of state.contained.keys()) if (isMeant(baseOfKey(key))) state.contained.delete(key);
-  for (const asking of state.asking.values()) if (isMeant(asking.base)) asking.exact = false;
+  for (const key of state.reconciled.keys()) if (isMeant(baseOfKey(key))) state.reconciled.delete(key);
+  for (const asking of state.inFlight.values()) if (isMeant(asking.base)) asking.exact = false;
   for (const path of state.conflicts.keys()) {
     const base = parentOf(path);
     if (base !== null && isMeant(base)) state.conflicts.delete(path);
@@ -180,11 +180,11 @@ function forget(state: ReconcileState, isMeant: (base: VPath) => boolean): void 
 
 /** Removes expired cache entries and reconciliations that never finished. */
 export function expireReconcile(state: ReconcileState, now: MonoMs): void {
-  for (const [key, { until }] of state.contained) if (until <= now) state.contained.delete(key);
+  for (const [key, { until }] of state.reconciled) if (until <= now) state.reconciled.delete(key);
   for (const [path, { until }] of state.conflicts) if (until <= now) state.conflicts.delete(path);
-  for (const [key, at] of state.toldAt) if (now - at > TELL_MS) state.toldAt.delete(key);
+  for (const [key, at] of state.lagNotifiedAt) if (now - at > TELL_MS) state.lagNotifiedAt.delete(key);
   const waiting = new Set(state.backlog.map((offer) => offer.key));
-  for (const [key, asking] of state.asking) {
-    if (now - asking.since > ASKING_MS && !waiting.has(key)) state.asking.delete(key);
+  for (const [key, asking] of state.inFlight) {
+    if (now - asking.since > ASKING_MS && !waiting.has(key)) state.inFlight.delete(key);
   }
 }

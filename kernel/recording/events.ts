@@ -21,7 +21,7 @@ export function writeEvent(writer: Writer, event: Event, bytesMax: number): void
       return writer.byte(FORM.wake);
     case "sent":
       writer.byte(FORM.sent);
-      return writer.whole(event.conn);
+      return writer.varint(event.conn);
     case "datagram":
       if (event.seal !== undefined) break;
       writer.byte(FORM.datagram);
@@ -32,21 +32,21 @@ export function writeEvent(writer: Writer, event: Event, bytesMax: number): void
       const { from, to } = bulkIn(bytes) ?? { from: bytes.length, to: bytes.length };
       if (bytes.length - (to - from) > bytesMax) throw new TooLarge("a frame is too large");
       writer.byte(FORM.frame);
-      writer.whole(conn);
+      writer.varint(conn);
       writer.bytes(bytes, 0, from);
-      writer.whole(to - from);
+      writer.varint(to - from);
       return writer.bytes(bytes, to);
     }
     case "disk_done": {
       const value = event.result.ok ? event.result.value : null;
       if (value?.kind === "done") {
         writer.byte(FORM.done);
-        return writer.whole(event.op);
+        return writer.varint(event.op);
       }
       if (value?.kind === "bytes" || value?.kind === "difference") {
         writer.byte(FORM[value.kind]);
-        writer.whole(event.op);
-        return writer.whole(value.bytes.length);
+        writer.varint(event.op);
+        return writer.varint(value.bytes.length);
       }
       break;
     }
@@ -64,7 +64,7 @@ export function readEvent(reader: Reader): Event {
     case FORM.wake:
       return { kind: "wake" };
     case FORM.sent:
-      return { kind: "sent", conn: reader.whole() as ConnId };
+      return { kind: "sent", conn: reader.varint() as ConnId };
     case FORM.datagram:
       return {
         kind: "datagram",
@@ -72,7 +72,7 @@ export function readEvent(reader: Reader): Event {
         bytes: reader.bytes(),
       };
     case FORM.frame: {
-      const conn = reader.whole() as ConnId;
+      const conn = reader.varint() as ConnId;
       const head = reader.bytes();
       const tailAt = head.length + reader.zeros();
       const tail = reader.bytes();
@@ -85,12 +85,12 @@ export function readEvent(reader: Reader): Event {
     case FORM.done:
       return {
         kind: "disk_done",
-        op: reader.whole() as OpId,
+        op: reader.varint() as OpId,
         result: { ok: true, value: { kind: "done" } },
       };
     case FORM.bytes:
     case FORM.difference: {
-      const op = reader.whole() as OpId;
+      const op = reader.varint() as OpId;
       const length = reader.zeros();
       const bytes = length === 0 ? NO_BYTES : new Uint8Array(length);
       const kind = form === FORM.bytes ? "bytes" : "difference";

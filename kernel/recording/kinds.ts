@@ -4,8 +4,8 @@ export const KIND = {
   null: 1,
   false: 2,
   true: 3,
-  whole: 4,
-  negative: 5,
+  varint: 4,
+  negativeVarint: 5,
   /** A 64-bit floating-point number, little-endian. */
   float: 6,
   /** A string with one byte per character. */
@@ -14,7 +14,7 @@ export const KIND = {
   wideText: 8,
   /** A lowercase hexadecimal string, packed as two digits per byte. */
   hex: 9,
-  oldText: 10,
+  textRef: 10,
   list: 11,
   map: 12,
   /** A `ByAbout` map, which also counts its entries per kind of problem. */
@@ -22,7 +22,7 @@ export const KIND = {
   set: 14,
   newShape: 15,
   shape: 16,
-  oldObject: 17,
+  objectRef: 17,
   numbers: 18,
   /** A reference to an index by its image ID. The index itself is stored only once per recording. */
   index: 19,

@@ -17,7 +17,7 @@ export type ReaderOptions = {
 export type Reader = {
   value(): unknown;
   byte(): number;
-  whole(): number;
+  varint(): number;
   bytes(): Uint8Array<ArrayBuffer>;
   /** Reads the length of an omitted payload. */
   zeros(): number;
@@ -72,7 +72,7 @@ export function createReader(bytes: Uint8Array, options: ReaderOptions): Reader 
     return length;
   }
   function text(kind: number): string {
-    if (kind === KIND.oldText) return known(texts, whole());
+    if (kind === KIND.textRef) return known(texts, whole());
     if (kind !== KIND.text && kind !== KIND.wideText && kind !== KIND.hex)
       throw new Damaged("a name is not a string");
     const value = kind === KIND.hex ? hex() : units(kind === KIND.text ? 1 : 2);
@@ -116,13 +116,13 @@ export function createReader(bytes: Uint8Array, options: ReaderOptions): Reader 
         return false;
       case KIND.true:
         return true;
-      case KIND.whole:
+      case KIND.varint:
         return whole();
-      case KIND.negative:
+      case KIND.negativeVarint:
         return -whole();
       case KIND.float:
         return floatOf(raw());
-      case KIND.oldObject:
+      case KIND.objectRef:
         return known(objects, whole());
       case KIND.list: {
         const length = count(1);
@@ -187,7 +187,7 @@ export function createReader(bytes: Uint8Array, options: ReaderOptions): Reader 
       return read();
     },
     byte,
-    whole,
+    varint: whole,
     bytes: raw,
     zeros,
     isAtEnd: () => at >= bytes.length,

@@ -16,7 +16,7 @@ import type { LastRun } from "../storage/request.ts";
 export type ClockState = {
   /** The wall and monotonic clocks at the last check. They must advance at the same rate. */
   last: Now;
-  heldUntil: MonoMs;
+  pausedUntil: MonoMs;
   /** The time at which the previous run ended, if the wall clock is still behind it. Otherwise null. */
   behind: UnixMs | null;
   saveAt: MonoMs;
@@ -31,7 +31,7 @@ const AWAY_MS_MAX = 30 * 86_400_000;
 const SAVE_MS = 60_000;
 
 export function createClock(now: Now): ClockState {
-  return { last: now, heldUntil: now.mono, behind: null, saveAt: now.mono };
+  return { last: now, pausedUntil: now.mono, behind: null, saveAt: now.mono };
 }
 
 /**
@@ -43,7 +43,7 @@ export function lastRunKnown(state: ClockState, ranUntil: LastRun["ranUntil"], n
   state.last = now;
   if (ranUntil === null) return null;
   if (ranUntil === "unknown") {
-    state.heldUntil = (now.mono + PAUSE_MS) as MonoMs;
+    state.pausedUntil = (now.mono + PAUSE_MS) as MonoMs;
     return `cannot read the time of the last run: auto-clean is paused for ${PAUSE_MS / 60_000} minutes; check the clock`;
   }
   if (now.wall < ranUntil - STEP_MS_MAX) {
@@ -51,7 +51,7 @@ export function lastRunKnown(state: ClockState, ranUntil: LastRun["ranUntil"], n
     return behindWords(ranUntil, now);
   }
   if (now.wall <= ranUntil + AWAY_MS_MAX) return null;
-  state.heldUntil = (now.mono + PAUSE_MS) as MonoMs;
+  state.pausedUntil = (now.mono + PAUSE_MS) as MonoMs;
   const days = Math.floor((now.wall - ranUntil) / 86_400_000);
   return `this server last ran ${days} days ago: auto-clean is paused for ${PAUSE_MS / 60_000} minutes; check the clock`;
 }
@@ -69,12 +69,12 @@ export function judgeClock(state: ClockState, now: Now): Judged {
   state.last = now;
   if (state.behind !== null && now.wall >= state.behind) state.behind = null;
   if (Math.abs(step) > STEP_MS_MAX) {
-    state.heldUntil = (now.mono + PAUSE_MS) as MonoMs;
+    state.pausedUntil = (now.mono + PAUSE_MS) as MonoMs;
     const seconds = Math.round(step / 1000);
     const what = `the clock jumped by ${seconds} s: auto-clean is paused for ${PAUSE_MS / 60_000} minutes; check the clock`;
     return { kind: "set", what };
   }
-  if (now.mono < state.heldUntil) return { kind: "paused", what: null };
+  if (now.mono < state.pausedUntil) return { kind: "paused", what: null };
   return state.behind === null
     ? { kind: "steady" }
     : { kind: "paused", what: behindWords(state.behind, now) };
@@ -96,7 +96,7 @@ export function isTrusted(state: ClockState, now: Now): boolean {
   return (
     now.wall >= 0 &&
     state.behind === null &&
-    now.mono >= state.heldUntil &&
+    now.mono >= state.pausedUntil &&
     Math.abs(stepOf(state, now)) <= STEP_MS_MAX
   );
 }

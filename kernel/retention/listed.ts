@@ -25,14 +25,14 @@ import {
 import { isMarkdownFence, MARKDOWN_FENCE } from "../text.ts";
 
 export type Listed = {
-  place: ListPlace;
+  location: ListPlace;
   /** The parsed keep list, or the reason why it could not be read. */
   list: KeepList | string;
   named: ReadonlySet<VPath>;
   /** Images that recently dropped off the keep list, each with the time until which it is still protected. */
-  readonly dropped: Map<VPath, MonoMs>;
+  readonly delisted: Map<VPath, MonoMs>;
   /** The error in the keep list that suspends removals, or null. */
-  trouble: string | null;
+  error: string | null;
 };
 
 /**
@@ -43,21 +43,21 @@ const DROPPED_MS = 120_000;
 
 export function createListed(place: ListPlace): Listed {
   return {
-    place,
+    location: place,
     list: "the file has not been read yet",
     named: new Set(),
-    dropped: new Map(),
-    trouble: "the file has not been read yet",
+    delisted: new Map(),
+    error: "the file has not been read yet",
   };
 }
 
-export function isNamed({ named, dropped }: Listed, path: VPath): boolean {
+export function isNamed({ named, delisted: dropped }: Listed, path: VPath): boolean {
   return named.has(path) || dropped.has(path);
 }
 
 /** Returns true if an ambiguous line of the keep list would refer to this path if its image were stored here. */
 export function mayName({ list }: Listed, path: VPath): boolean {
-  return typeof list !== "string" && list.others.some(({ parts }) => parts.includes(path));
+  return typeof list !== "string" && list.ambiguous.some(({ parts }) => parts.includes(path));
 }
 
 /** Returns the names in the keep list that are direct children of a base directory. */
@@ -67,7 +67,7 @@ export function listedIn({ named }: Listed, base: VPath): readonly string[] {
 
 /** Parses the new content of a keep list file. */
 export function listCame(listed: Listed, place: ListPlace, file: KeepFile): void {
-  listed.place = place;
+  listed.location = place;
   listed.list = file.kind === "text" ? parseKeepList(file, place) : file.why;
 }
 
@@ -82,22 +82,22 @@ export function hasNames({ list }: Listed): boolean {
  * @param hadNames True if the list is non-empty or ever has been.
  */
 export function judgeList(listed: Listed, images: Images, hadNames: boolean, now: MonoMs): void {
-  const { list, named: before, dropped, place } = listed;
+  const { list, named: before, delisted: dropped, location: place } = listed;
   const until = (now + DROPPED_MS) as MonoMs;
   const meaning = typeof list === "string" ? NOTHING : meaningOf(list, images);
   const { paths } = meaning;
   const named = { has: (path: VPath): boolean => before.has(path) || dropped.has(path) };
-  if (typeof list === "string") listed.trouble = list;
-  else if (isEmptyList(list) && hadNames) listed.trouble = EMPTY;
-  else if (meaning.unread.length > 0) listed.trouble = unreadWords(meaning.unread, place);
+  if (typeof list === "string") listed.error = list;
+  else if (isEmptyList(list) && hadNames) listed.error = EMPTY;
+  else if (meaning.unread.length > 0) listed.error = unreadWords(meaning.unread, place);
   else {
     const cut = cutName(list, meaning, images, named);
-    listed.trouble = cut === null ? null : cutWords(list.unended, cut);
+    listed.error = cut === null ? null : cutWords(list.unterminated, cut);
   }
   const isGrowing = paths.size > before.size && [...before].every((path) => paths.has(path));
   for (const [path, end] of dropped) {
     if (paths.has(path) || !images.has(path)) dropped.delete(path);
-    else if (listed.trouble !== null || isGrowing) dropped.set(path, until);
+    else if (listed.error !== null || isGrowing) dropped.set(path, until);
     else if (now >= end) dropped.delete(path);
   }
   for (const path of before) if (!paths.has(path) && images.has(path)) dropped.set(path, until);
@@ -111,7 +111,7 @@ const EMPTY =
 function unreadWords([first, ...more]: readonly KeepLine[], { key, numLevels }: ListPlace): string {
   const rest = more.length === 0 ? "" : ` (and ${more.length} more)`;
   if (first !== undefined && isMarkdownFence(first.text))
-    return `line ${first.line} is ${MARKDOWN_FENCE.what}${rest}: ${MARKDOWN_FENCE.mend}`;
+    return `line ${first.line} is ${MARKDOWN_FENCE.what}${rest}: ${MARKDOWN_FENCE.remedy}`;
   const what =
     first === undefined
       ? ""

@@ -23,7 +23,7 @@ export type RetentionState = {
   /** Directories whose keep list has ever been non-empty, including before a restart. */
   readonly hadNames: Set<string>;
   /** Versions that the last pass marked for removal. They are removed if the next pass agrees. */
-  readonly condemned: Map<VPath, Version>;
+  readonly markedForRemoval: Map<VPath, Version>;
   /** Removals in progress. Those in `waiting` have not started yet. */
   readonly running: Map<VPath, Removal>;
   /** Running removals that a disk error interrupted partway. They are retried indefinitely. */
@@ -42,7 +42,7 @@ export function createRetention(now: Now): RetentionState {
   return {
     keepLists: new Map(),
     hadNames: new Set(),
-    condemned: new Map(),
+    markedForRemoval: new Map(),
     running: new Map(),
     stuck: new Set(),
     waiting: [],
@@ -61,7 +61,7 @@ export function isListed(state: RetentionState, path: VPath): boolean {
 export function listTrouble(state: RetentionState, { key, keepListFile }: DirectoryConfig): string | null {
   if (keepListFile === null) return null;
   const listed = state.keepLists.get(key);
-  const trouble = listed === undefined ? "the file has not been read yet" : listed.trouble;
+  const trouble = listed === undefined ? "the file has not been read yet" : listed.error;
   return trouble === null
     ? null
     : `${keepListFile}: ${trouble}; nothing is removed from ${key} until you fix this`;
@@ -89,7 +89,7 @@ export function forgetKeepList(state: RetentionState, key: string, isLeftOut: bo
 
 /** Cancels a directory's pending removal decisions after its rules have changed. */
 export function rulesChanged(state: RetentionState, key: string): void {
-  for (const path of state.condemned.keys()) if (keyOf(path) === key) state.condemned.delete(path);
+  for (const path of state.markedForRemoval.keys()) if (keyOf(path) === key) state.markedForRemoval.delete(path);
   state.waiting = state.waiting.filter(({ path }) => keyOf(path) !== key);
 }
 

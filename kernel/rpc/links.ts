@@ -43,9 +43,9 @@ type Conn<Tag> = {
   readonly calls: Map<RequestId, Call<Tag>>;
   nextRequest: RequestId;
   /** Number of incoming requests that we have not responded to yet. */
-  answering: number;
+  incomingRequests: number;
   /** Number of malformed frames received. A few are tolerated, but many indicate an attack. */
-  refusals: number;
+  malformedFrames: number;
 };
 
 type Failure = { count: number; until: MonoMs };
@@ -247,24 +247,24 @@ export function hasCalls<Tag>(links: Links<Tag>): boolean {
 /** Counts an incoming request. Returns false if the remote side already has too many outstanding. */
 export function beginAnswer<Tag>(links: Links<Tag>, id: ConnId): boolean {
   const conn = links.conns.get(id);
-  if (conn === undefined || conn.answering >= links.limits.requestsPerConnMax) return false;
-  conn.answering += 1;
+  if (conn === undefined || conn.incomingRequests >= links.limits.requestsPerConnMax) return false;
+  conn.incomingRequests += 1;
   return true;
 }
 
 export function endAnswer<Tag>(links: Links<Tag>, id: ConnId): void {
   const conn = links.conns.get(id);
   if (conn === undefined) return;
-  assert(conn.answering > 0, "each incoming request is completed only once");
-  conn.answering -= 1;
+  assert(conn.incomingRequests > 0, "each incoming request is completed only once");
+  conn.incomingRequests -= 1;
 }
 
 /** Counts a malformed frame, and closes the connection when it reaches `REFUSALS_MAX`. */
 export function countRefusal<Tag>(links: Links<Tag>, id: ConnId, out: Effect[]): void {
   const conn = links.conns.get(id);
   if (conn === undefined) return;
-  conn.refusals += 1;
-  if (conn.refusals === REFUSALS_MAX) out.push({ kind: "close", conn: id });
+  conn.malformedFrames += 1;
+  if (conn.malformedFrames === REFUSALS_MAX) out.push({ kind: "close", conn: id });
 }
 
 export function isOpen<Tag>(links: Links<Tag>, id: ConnId): boolean {
@@ -303,8 +303,8 @@ function newConn<Tag>(address: Address, side: ConnSide, open: boolean, openedAt:
     waiting: [],
     calls: new Map(),
     nextRequest: 1,
-    answering: 0,
-    refusals: 0,
+    incomingRequests: 0,
+    malformedFrames: 0,
   };
   return { address, side, openedAt, open, ...none };
 }

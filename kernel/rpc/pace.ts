@@ -21,48 +21,48 @@ const PARTS = 1_000;
 
 export type Pace = {
   /** The debt as of time `at`, in thousandths of a byte. */
-  owed: number;
+  debt: number;
   at: MonoMs;
   /** Bytes reserved for transfers that have started but not finished. */
-  begun: number;
+  reserved: number;
 };
 
 /** A rate limit in bytes per second, or null for unlimited. */
 export type Rate = number | null;
 
 export function createPace(): Pace {
-  return { owed: 0, at: 0 as MonoMs, begun: 0 };
+  return { debt: 0, at: 0 as MonoMs, reserved: 0 };
 }
 
 /** Returns how many bytes may be reserved now. Any positive result allows one more transfer, whatever its size. */
 export function roomIn(pace: Pace, rate: Rate, now: MonoMs): number {
   if (rate === null) return Infinity;
   const lead = rate * LEAD_MS - owedAt(pace, rate, now);
-  return Math.min(Math.ceil(lead / PARTS), Math.ceil((rate * AHEAD_MS) / PARTS) - pace.begun);
+  return Math.min(Math.ceil(lead / PARTS), Math.ceil((rate * AHEAD_MS) / PARTS) - pace.reserved);
 }
 
 /** Returns when enough debt will have drained to start a transfer, or null if a running transfer must finish first. */
 export function roomAt(pace: Pace, rate: number): MonoMs | null {
-  if (pace.begun >= Math.ceil((rate * AHEAD_MS) / PARTS)) return null;
-  const over = pace.owed - rate * LEAD_MS;
+  if (pace.reserved >= Math.ceil((rate * AHEAD_MS) / PARTS)) return null;
+  const over = pace.debt - rate * LEAD_MS;
   return (pace.at + (over < 0 ? 0 : Math.floor(over / rate) + 1)) as MonoMs;
 }
 
 export function beginBytes(pace: Pace, bytes: number): void {
-  pace.begun += bytes;
+  pace.reserved += bytes;
 }
 
 /**
- * Releases the `begun` bytes reserved for a transfer, and adds the `moved` bytes that were actually transferred to the
+ * Releases the `reserved` bytes reserved for a transfer, and adds the `moved` bytes that were actually transferred to the
  * debt.
  */
 export function endBytes(pace: Pace, rate: Rate, begun: number, moved: number, now: MonoMs): void {
-  pace.begun = Math.max(0, pace.begun - begun);
+  pace.reserved = Math.max(0, pace.reserved - begun);
   if (rate === null) return;
-  pace.owed = owedAt(pace, rate, now) + moved * PARTS;
+  pace.debt = owedAt(pace, rate, now) + moved * PARTS;
   pace.at = now;
 }
 
-function owedAt({ owed, at }: Pace, rate: number, now: MonoMs): number {
+function owedAt({ debt: owed, at }: Pace, rate: number, now: MonoMs): number {
   return Math.max(0, owed - rate * (now - at));
 }

@@ -61,7 +61,7 @@ export function scrubAnswered(node: NodeState, asked: VPath, result: DiskResult)
     trace(node, "disk_failed", { what: "scrub", path: asked, code: result.code, detail: result.detail });
   const read = scrubbed(node, answerOf(result));
   if (read === null) return;
-  const { path, image, is } = read;
+  const { path, image, verdict: is } = read;
   if (is.kind === "whole") return problem(node, aboutDamage(path), null);
   if (is.kind === "unread") {
     if (isMounted || isKnownWrong(node.scrub, path)) return;
@@ -88,7 +88,7 @@ export function writtenByCheck(
 ): void {
   if (getEntry(node.catalog, path).committed?.image !== image) return;
   const what = `the \`check\` hook modified ${namesOf(files)}`;
-  const { isNews } = foundWrong(node, path, what);
+  const { isNew: isNews } = foundWrong(node, path, what);
   if (isNews) trace(node, "image_damaged", { path, image, what, detail: "" });
   tellDamage(node, path, what, "change the hook so that it writes elsewhere");
   if (restingAt(node, path) === image) repairInTurn(node, path);
@@ -110,7 +110,7 @@ function repairsOf(node: NodeState): number {
  * Returns true if a damaged image is being downloaded again. Downloading a different image does not count as a repair.
  */
 function isRepaired(node: NodeState, path: VPath): boolean {
-  const { committed, promised } = getEntry(node.catalog, path);
+  const { committed, pending: promised } = getEntry(node.catalog, path);
   return isKnownWrong(node.scrub, path) && promised !== null && promised.image === committed?.image;
 }
 
@@ -120,7 +120,7 @@ function repair(node: NodeState, path: VPath): void {
   assert(committed !== null, "only a committed image is repaired");
   const directory = directoryAt(node.config, path);
   assert(directory !== undefined, "a repaired image belongs to a configured directory");
-  const promised: Promised = { ...committed, stage: next(node.life.prng).toString(16), mode: "replace" };
+  const promised: Promised = { ...committed, stage: next(node.runtime.prng).toString(16), mode: "replace" };
   const place = { path, root: directory.root };
   const { stage, mode } = promised;
   const state = stateOf(promised);
@@ -136,7 +136,7 @@ function repair(node: NodeState, path: VPath): void {
  * Each directory runs one such check at a time, since any client that has seen a signature can replay it.
  */
 export function recheckUploaded(node: NodeState, path: VPath, image: ImageId): void {
-  const { committed, promised } = getEntry(node.catalog, path);
+  const { committed, pending: promised } = getEntry(node.catalog, path);
   if (isKnownWrong(node.scrub, path) && committed?.image === image && promised === null)
     return repair(node, path);
   const directory = directoryAt(node.config, path);
@@ -183,7 +183,7 @@ export function recheckAnswered(
   result: DiskResult,
 ): void {
   const { path, image } = recheck;
-  const { committed, promised } = getEntry(node.catalog, path);
+  const { committed, pending: promised } = getEntry(node.catalog, path);
   const isHere = committed?.image === image;
   const answer = answerOf(result);
   const blocks = isHere ? nextBlocks(node, path, reading, answer) : null;
@@ -212,7 +212,7 @@ function tellWrong(
   node: NodeState,
   path: VPath,
   image: ImageId,
-  { what, isNews }: Wrong,
+  { what, isNew: isNews }: Wrong,
   result: DiskResult,
 ): void {
   if (!isNews) return; // keep the first message, which may name the cause

@@ -46,10 +46,10 @@ export type ScrubAnswer =
 export type ScrubFound = {
   readonly path: VPath;
   readonly image: ImageId;
-  readonly is: { readonly kind: "whole" } | Wrong | { readonly kind: "unread" };
+  readonly verdict: { readonly kind: "whole" } | Wrong | { readonly kind: "unread" };
 };
-/** Damage found in an image. `isNews` is true if the image was not already known to be damaged. */
-export type Wrong = { readonly kind: "wrong"; readonly what: string; readonly isNews: boolean };
+/** Damage found in an image. `isNew` is true if the image was not already known to be damaged. */
+export type Wrong = { readonly kind: "wrong"; readonly what: string; readonly isNew: boolean };
 
 /** Maximum number of suspect images remembered. Any others are found again by the next scrub pass. */
 const SUSPECTS_MAX = 1_000;
@@ -61,14 +61,14 @@ const SHORT_PER_BLOCK = 10;
 /** Returns the next scrub read, or null if there is nothing to do. Called once per gossip round. */
 export function scrubNext(node: NodeState): ScrubAsk | null {
   const state = node.scrub;
-  if (state.open) return null;
+  if (state.isReadInFlight) return null;
   if (state.current !== null && restingAt(node, state.current.path) !== state.current.image) {
     postpone(node, state.current);
     state.current = null;
   }
   state.current ??= begin(node);
   if (state.current === null) return null;
-  state.open = true;
+  state.isReadInFlight = true;
   const { path, image, index, from } = state.current;
   if (index === null) return { kind: "shape", path, image };
   const end = Math.min(from + node.config.limits.scrubBlocks, index.blockCount);
@@ -100,7 +100,7 @@ function nextOfTurn(node: NodeState): Reading | null {
   if (resumed !== null) return resumed;
   if (state.images.length === 0 && state.bases.length === 0 && node.now.mono >= state.nextAt) {
     state.nextAt = (node.now.mono + node.config.limits.scrubEveryMs) as MonoMs;
-    state.twice = null;
+    state.repeatedBase = null;
     state.bases = basesOf(node.catalog).toReversed();
   }
   for (;;) {
@@ -118,7 +118,7 @@ function nextOfTurn(node: NodeState): Reading | null {
   }
 }
 
-function postpone(node: NodeState, { path, index, from, bookmark }: Reading): void {
+function postpone(node: NodeState, { path, index, from, cursor: bookmark }: Reading): void {
   if (!isInheriting(node, path) || node.scrub.damaged.has(path)) return;
   node.scrub.postponed.set(path, index === null ? (bookmark ?? null) : bookmarkAt(index, from));
 }
@@ -134,7 +134,7 @@ function nextPostponed(node: NodeState): Reading | null {
     if (reading === null) continue;
     if (bookmark === null) return reading;
     const index = cachedIndex(node.serving.indexes, reading.image);
-    if (index === null) return { ...reading, bookmark };
+    if (index === null) return { ...reading, cursor: bookmark };
     const from = blockAt(index, bookmark);
     if (from < index.blockCount) return { ...reading, index, from };
   }
@@ -153,7 +153,7 @@ function imagesOf({ catalog }: NodeState, base: VPath): readonly VPath[] {
 /** Returns the live image at a path if no upload or removal is about to change it, and otherwise null. */
 export function restingAt(node: NodeState, path: VPath): ImageId | null {
   const isServed = directoryAt(node.config, path) !== undefined;
-  return isServed && !node.publish.turns.has(path) ? resting(node.catalog, path) : null;
+  return isServed && !node.admission.queues.has(path) ? resting(node.catalog, path) : null;
 }
 
 /**
@@ -164,7 +164,7 @@ export function restingAt(node: NodeState, path: VPath): ImageId | null {
 export function scrubbed(node: NodeState, answer: ScrubAnswer): ScrubFound | null {
   const state = node.scrub;
   const { current } = state;
-  state.open = false;
+  state.isReadInFlight = false;
   state.current = null;
   if (current === null) return null;
   const { path, image } = current;
@@ -177,21 +177,21 @@ export function scrubbed(node: NodeState, answer: ScrubAnswer): ScrubFound | nul
     return null;
   }
   if (answer.kind === "failed") {
-    suspect(node, path, state.damaged.get(path)?.isWrong ?? false);
-    return { path, image, is: { kind: "unread" } };
+    suspect(node, path, state.damaged.get(path)?.isDamaged ?? false);
+    return { path, image, verdict: { kind: "unread" } };
   }
   const what = wrongIn(answer);
-  if (what !== null) return { path, image, is: foundWrong(node, path, what) };
+  if (what !== null) return { path, image, verdict: foundWrong(node, path, what) };
   state.current = restOf(node, current, answer);
   if (state.current !== null) return null;
   state.damaged.delete(path);
   state.unidentified.delete(path);
-  return { path, image, is: { kind: "whole" } };
+  return { path, image, verdict: { kind: "whole" } };
 }
 
 /** Advances the scrub position after a successful read. Returns null at the end of the image. */
 function restOf(node: NodeState, current: Reading, answer: ScrubAnswer): Reading | null {
-  const { path, image, bookmark } = current;
+  const { path, image, cursor: bookmark } = current;
   const index = answer.kind === "shape" ? answer.index : current.index;
   const first = index === null || bookmark === undefined ? 0 : blockAt(index, bookmark);
   const from = answer.kind === "shape" ? first : current.from + node.config.limits.scrubBlocks;
@@ -207,16 +207,16 @@ export function wrongIn(answer: Exclude<ScrubAnswer, { kind: "failed" }>): strin
 
 /** Marks an image as damaged. Called after a scrub read, and by other code that detects damage. */
 export function foundWrong(node: NodeState, path: VPath, what: string): Wrong {
-  const isNews = node.scrub.damaged.get(path)?.isWrong !== true;
+  const isNews = node.scrub.damaged.get(path)?.isDamaged !== true;
   suspect(node, path, true);
   if (isNews) readOthersAgain(node.scrub, path);
-  return { kind: "wrong", what, isNews };
+  return { kind: "wrong", what, isNew: isNews };
 }
 
 function suspect(node: NodeState, path: VPath, isWrong: boolean): void {
   if (!node.scrub.damaged.has(path) && node.scrub.damaged.size >= SUSPECTS_MAX) return;
   node.scrub.postponed.delete(path); // a suspect is scrubbed from the beginning
-  node.scrub.damaged.set(path, { at: againAt(node), isWrong });
+  node.scrub.damaged.set(path, { at: againAt(node), isDamaged: isWrong });
 }
 
 /** Returns the time at which a suspect image is scrubbed again. */
@@ -230,8 +230,8 @@ function againAt({ now, config }: NodeState): MonoMs {
  */
 function readOthersAgain(state: ScrubState, path: VPath): void {
   const base = parentOf(path);
-  if (base === null || base === state.twice) return;
-  state.twice = base;
+  if (base === null || base === state.repeatedBase) return;
+  state.repeatedBase = base;
   if (!state.bases.includes(base)) state.bases.push(base);
 }
 
@@ -243,9 +243,9 @@ export function readsAtOnce(node: NodeState, path: VPath, index: PackedIndex): b
   if (index.blockCount === 0) return false;
   const blocks = Math.ceil(Math.max(index.totalBytes / index.blockBytes, index.blockCount / SHORT_PER_BLOCK));
   const { readAtOnceBlocks } = node.config.limits;
-  const from = Math.max(node.scrub.atOnceUntil, node.now.mono);
+  const from = Math.max(node.scrub.inlineBusyUntil, node.now.mono);
   if (blocks <= readAtOnceBlocks && from - node.now.mono <= readAtOnceBlocks * BLOCK_MS) {
-    node.scrub.atOnceUntil = (from + blocks * BLOCK_MS) as MonoMs;
+    node.scrub.inlineBusyUntil = (from + blocks * BLOCK_MS) as MonoMs;
     return true;
   }
   readSoon(node, path);
@@ -254,9 +254,9 @@ export function readsAtOnce(node: NodeState, path: VPath, index: PackedIndex): b
 
 function readSoon(node: NodeState, path: VPath): void {
   const state = node.scrub;
-  for (const [each, until] of state.soonUntil) if (until <= node.now.mono) state.soonUntil.delete(each);
-  if (state.soonUntil.has(path) || state.soonUntil.size >= SUSPECTS_MAX) return;
-  state.soonUntil.set(path, againAt(node));
+  for (const [each, until] of state.priorityCooldowns) if (until <= node.now.mono) state.priorityCooldowns.delete(each);
+  if (state.priorityCooldowns.has(path) || state.priorityCooldowns.size >= SUSPECTS_MAX) return;
+  state.priorityCooldowns.set(path, againAt(node));
   if (!state.damaged.has(path)) suspect(node, path, false);
   scrubAgainAt(state, path, node.now.mono);
 }

@@ -10,12 +10,12 @@ export type ScrubState = {
   /** Images still to scrub in the current base directory, plus any priority images, used as a stack. */
   images: VPath[];
   /** The last base directory that this pass queued for a second scrub, after finding damage in it. */
-  twice: VPath | null;
+  repeatedBase: VPath | null;
   current: Reading | null;
   /** Interrupted scrubs, which resume at the cursor once the path is idle again. Null means from the beginning. */
   readonly postponed: Map<VPath, Bookmark | null>;
   /** True while a scrub read is in flight. */
-  open: boolean;
+  isReadInFlight: boolean;
   /** When the next scrub pass over all images starts. */
   nextAt: MonoMs;
   /** Suspect images: those that are damaged, could not be read, or await a priority scrub. */
@@ -28,12 +28,12 @@ export type ScrubState = {
    * Rate limiter for verifying re-uploaded images: when the blocks read so far would have been read at the normal scrub
    * rate.
    */
-  atOnceUntil: MonoMs;
+  inlineBusyUntil: MonoMs;
   /**
    * Re-uploaded images that got a priority scrub, each with the time before which another upload does not trigger a
    * second.
    */
-  readonly soonUntil: Map<VPath, MonoMs>;
+  readonly priorityCooldowns: Map<VPath, MonoMs>;
   readonly rechecks: Recheck[];
 };
 
@@ -47,26 +47,26 @@ export type Reading = {
   readonly index: PackedIndex | null;
   readonly from: number;
   /** The position at which to resume once the index is loaded. */
-  readonly bookmark?: Bookmark;
+  readonly cursor?: Bookmark;
 };
 
-/** An image that may be damaged, or is known to be if `isWrong` is set. It is scrubbed again at `at`. */
-type Suspect = { readonly at: MonoMs; readonly isWrong: boolean };
+/** An image that may be damaged, or is known to be if `isDamaged` is set. It is scrubbed again at `at`. */
+type Suspect = { readonly at: MonoMs; readonly isDamaged: boolean };
 
 export function createScrub(now: MonoMs, afterMs: number): ScrubState {
   return {
     bases: [],
     images: [],
-    twice: null,
+    repeatedBase: null,
     current: null,
     postponed: new Map(),
-    open: false,
+    isReadInFlight: false,
     nextAt: (now + afterMs) as MonoMs,
     damaged: new Map(),
     unidentified: new Set(),
     wasSuspect: false,
-    atOnceUntil: now,
-    soonUntil: new Map(),
+    inlineBusyUntil: now,
+    priorityCooldowns: new Map(),
     rechecks: [],
   };
 }
@@ -93,7 +93,7 @@ export function scrubUnidentified(state: ScrubState, paths: readonly VPath[]): v
 /** Scrubs these base directories before the others, because their content may have changed or disappeared. */
 export function scrubBases(state: ScrubState, bases: readonly VPath[]): void {
   const anew = new Set(bases);
-  state.twice = null;
+  state.repeatedBase = null;
   state.bases = [...state.bases.filter((each) => !anew.has(each)), ...bases];
 }
 
@@ -112,12 +112,12 @@ export function isInDoubt(state: ScrubState, path: VPath): boolean {
 }
 
 export function isKnownWrong(state: ScrubState, path: VPath): boolean {
-  return state.damaged.get(path)?.isWrong === true;
+  return state.damaged.get(path)?.isDamaged === true;
 }
 
 /** Clears a path's scrub state after its image was downloaded again or removed. */
 export function scrubForget(state: ScrubState, path: VPath): void {
   state.damaged.delete(path);
   state.unidentified.delete(path);
-  state.soonUntil.delete(path);
+  state.priorityCooldowns.delete(path);
 }

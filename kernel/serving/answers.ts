@@ -10,10 +10,10 @@ import type { Asker } from "./state.ts";
 import type { NodeState } from "../node/state.ts";
 
 export function answer(node: NodeState, { conn, request, credit }: Asker, response: Response): void {
-  endAnswer(node.links, conn);
-  const followed = send(node.links, conn, { kind: "response", id: request, response }, node.out);
+  endAnswer(node.connections, conn);
+  const followed = send(node.connections, conn, { kind: "response", id: request, response }, node.effects);
   if (credit > 0) given(node.serving.credit, conn, followed, node.now.mono, credit);
-  const isSent = node.links.conns.has(conn);
+  const isSent = node.connections.conns.has(conn);
   const moved = isSent ? Math.max(followed, dataIn(response)) : 0;
   if (credit + moved > 0)
     endBytes(node.serving.pace, node.config.settings.uploadRate, credit, moved, node.now.mono);

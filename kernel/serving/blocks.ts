@@ -33,7 +33,7 @@ export function serveBlocks(
     return answerError(node, asker, "Hint is required for fetching blocks from server");
   const question = questionOf(message);
   if (question === null || levelOf(question.path) < 1) return answerError(node, asker, BLOCK_NOT_FOUND);
-  serveFromNext(node, { asker, question }, null);
+  serveFromNext(node, { requester: asker, query: question }, null);
 }
 
 function questionOf(message: Extract<Request, { type: "GetBlock" | "GetBlocks" }>): BlockQuestion | null {
@@ -50,7 +50,7 @@ function questionOf(message: Extract<Request, { type: "GetBlock" | "GetBlocks" }
  * disk.
  */
 function serveFromNext(node: NodeState, waiter: IndexWaiter, last: ImageId | null): void {
-  const { asker, question } = waiter;
+  const { requester: asker, query: question } = waiter;
   const sources = sourcesAt(node, question);
   const from = sources.findLastIndex(({ image }) => image === last) + 1;
   for (const source of sources.slice(from)) {
@@ -60,15 +60,15 @@ function serveFromNext(node: NodeState, waiter: IndexWaiter, last: ImageId | nul
   }
   // The refusal is definitive only if the path is idle. During a download or commit, the block may be available
   // shortly.
-  const { promised, work } = getEntry(node.catalog, question.path);
+  const { pending: promised, work } = getEntry(node.catalog, question.path);
   const isSure = promised === null && work === "none";
   answerError(node, asker, isSure ? NO_SUCH_BLOCK : BLOCK_NOT_FOUND);
 }
 
 /**
- * A local tree that blocks can be read from. `kept` is the stage name of a retained version, and null for other trees.
+ * A local tree that blocks can be read from. `retainedStage` is the stage name of a retained version, and null for other trees.
  */
-type Source = { readonly image: ImageId; readonly download: Download | null; readonly kept: string | null };
+type Source = { readonly image: ImageId; readonly download: Download | null; readonly retainedStage: string | null };
 
 /**
  * Returns the trees that may hold the requested blocks: the running download's stage, the live version and retained
@@ -81,14 +81,14 @@ function sourcesAt(node: NodeState, question: BlockQuestion): readonly Source[] 
   // Skip the stage after a failed commit, when its name may refer to either the new or the old tree.
   const isStaged = download !== undefined && download.stored.length > 0 && download.phase.kind !== "resting";
   return [
-    ...(isStaged ? [{ image: download.promised.image, download, kept: null }] : []),
-    ...(committed === null ? [] : [{ image: committed.image, download: null, kept: null }]),
+    ...(isStaged ? [{ image: download.pending.image, download, retainedStage: null }] : []),
+    ...(committed === null ? [] : [{ image: committed.image, download: null, retainedStage: null }]),
     ...keptAt(node.history, path).map(({ version: { image }, stage }) => ({
       image,
       download: null,
-      kept: stage,
+      retainedStage: stage,
     })),
-  ].filter(({ image, kept }) =>
+  ].filter(({ image, retainedStage: kept }) =>
     question.kind === "one" ? kept === null || releasesPeer(node, path, image) : question.image === image,
   );
 }
@@ -121,7 +121,7 @@ export function indexLoaded(node: NodeState, image: ImageId, index: PackedIndex 
   for (const waiter of waiters) {
     const isServed =
       index !== null &&
-      sourcesAt(node, waiter.question).some(
+      sourcesAt(node, waiter.query).some(
         (each) => each.image === image && serveFrom(node, waiter, index, each),
       );
     if (!isServed) serveFromNext(node, waiter, image);
@@ -131,9 +131,9 @@ export function indexLoaded(node: NodeState, image: ImageId, index: PackedIndex 
 /** Serves the requested blocks from one tree. Returns false if its index lists none of them, or none is stored yet. */
 function serveFrom(
   node: NodeState,
-  { asker, question }: IndexWaiter,
+  { requester: asker, query: question }: IndexWaiter,
   index: PackedIndex,
-  { download, kept }: Source,
+  { download, retainedStage: kept }: Source,
 ): boolean {
   const { path } = question;
   const directory = directoryAt(node.config, path);
@@ -144,8 +144,8 @@ function serveFrom(
   const isHere = (block: number): boolean =>
     block < index.blockCount && (download === null || hasStored(download, block));
   const given: number[] = [];
-  const parts: { readonly place: ReturnType<typeof placeOfBlock> }[] = [];
-  const bytesMax = answerBytesMax(node.links, asker.conn);
+  const parts: { readonly location: ReturnType<typeof placeOfBlock> }[] = [];
+  const bytesMax = answerBytesMax(node.connections, asker.conn);
   let bytes = 0;
   for (const [at, block] of asked.entries()) {
     if (!isHere(block)) continue;
@@ -153,7 +153,7 @@ function serveFrom(
     if (parts.length > 0 && bytes + place.length > bytesMax) break;
     bytes += place.length;
     given.push(at);
-    parts.push({ place });
+    parts.push({ location: place });
   }
   const [first] = parts;
   if (first === undefined) return false;
@@ -167,11 +167,11 @@ function serveFrom(
   // A read issued during a commit runs after it, when the stage name already refers to the replaced tree. So read the
   // live path.
   const staged = download !== null && download.phase.kind !== "committing";
-  const stage = staged ? download.promised.stage : kept;
+  const stage = staged ? download.pending.stage : kept;
   const places = placesOf(index, parts);
-  const waiting = { asker, lengths: places.lengths, path, image: index.image, stage } as const;
+  const waiting = { requester: asker, lengths: places.lengths, path, image: index.image, stage } as const;
   if (question.kind === "one") {
-    const { entry, offset, length } = first.place;
+    const { entry, offset, length } = first.location;
     const file = pathOf(index, entry);
     disk(
       node,
@@ -196,7 +196,7 @@ export function blocksRead(
   waiting: Extract<Waiting, { kind: "serve_blocks" }>,
   result: DiskResult,
 ): void {
-  const { asker, lengths, given } = waiting;
+  const { requester: asker, lengths, given } = waiting;
   const data = result.ok && result.value.kind === "bytes" ? result.value.bytes : null;
   const count = data === null ? 0 : wholeBlocks(lengths, data.length);
   if (data === null || count === 0 || !isReadOf(node, waiting))
@@ -213,7 +213,7 @@ function answerBlocks(
   given: readonly number[] | null,
   data: Uint8Array,
 ): void {
-  countMoved(node.chores, { served: { bytes: data.length, blocks: given?.length ?? 1 } });
+  countMoved(node.gc, { served: { bytes: data.length, blocks: given?.length ?? 1 } });
   if (given === null) return answer(node, asker, { type: "GetBlock", data });
   answer(node, asker, { type: "GetBlocks", given: bitsOf(given), data });
 }
@@ -228,7 +228,7 @@ export function isReadOf(
   { path, image, stage }: { readonly path: VPath; readonly image: ImageId; readonly stage: string | null },
 ): boolean {
   if (stage !== null)
-    return node.downloads.running.get(path)?.promised.stage === stage || isKept(node.history, path, stage);
+    return node.downloads.running.get(path)?.pending.stage === stage || isKept(node.history, path, stage);
   const { committed, work } = getEntry(node.catalog, path);
   return committed?.image === image && work !== "unsure";
 }

@@ -22,6 +22,6 @@ export function confirmationPage(
   const path = parseVPath(percentDecode(encodedPath.replace(/\/$/, "")));
   if (path === null || levelOf(path) === 0) return null;
   const { committed } = getEntry(node.catalog, path);
-  const isOnDisk = committed !== null && !rareAt(node.catalog.rare, path).isMissing;
+  const isOnDisk = committed !== null && !rareAt(node.catalog.sparse, path).isMissing;
   return { path, image: isOnDisk && mayConfirm(node, path, committed.image) ? committed.image : null };
 }

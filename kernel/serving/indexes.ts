@@ -24,8 +24,8 @@ const FOOTER_BYTES = 65;
  */
 export function mayWait(node: NodeState, conn: ConnId, who: string, request: BulkRequest): BulkRequest {
   if (request.type !== "GetIndex" && request.type !== "GetIndexAt") return request;
-  const isSpoken = speaks(node.links, conn, "index-differences");
-  if (isSpoken && (who !== "stranger" || node.links.conns.get(conn)?.answering === 1)) return request;
+  const isSpoken = speaks(node.connections, conn, "index-differences");
+  if (isSpoken && (who !== "stranger" || node.connections.conns.get(conn)?.incomingRequests === 1)) return request;
   if (request.type === "GetIndex") return { type: request.type, image: request.image, hint: request.hint };
   return {
     type: request.type,
@@ -37,7 +37,7 @@ export function mayWait(node: NodeState, conn: ConnId, who: string, request: Bul
 export function serveIndex(node: NodeState, asker: Asker, question: IndexQuestion): void {
   if (question.type === "GetIndex") {
     const { image, sums } = question;
-    const waiting = { kind: "serve_index", asker, image, question } as const;
+    const waiting = { kind: "serve_index", requester: asker, image, query: question } as const;
     const text = arrivingIndex(node, image);
     // Read the index as text first. `indexRead` falls back to raw bytes if the requester supports them.
     if (text === null) return read(node, waiting, true);
@@ -47,25 +47,25 @@ export function serveIndex(node: NodeState, asker: Asker, question: IndexQuestio
   const { path } = question;
   // Return an error while the tree is missing. An index would claim that the image is here, and null that the path is
   // empty.
-  if (rareAt(node.catalog.rare, path).isMissing) return answerError(node, asker, "image not on the disk");
+  if (rareAt(node.catalog.sparse, path).isMissing) return answerError(node, asker, "image not on the disk");
   const committed = levelOf(path) > 0 ? getEntry(node.catalog, path).committed : null;
   if (committed !== null)
-    return read(node, { kind: "serve_index", asker, image: committed.image, question }, false);
+    return read(node, { kind: "serve_index", requester: asker, image: committed.image, query: question }, false);
   const hosts = hostListFor(node, asker.conn, path, { withAddresses: false });
   answer(node, asker, { type: "GetIndexAt", data: null, ...hosts });
 }
 
 type Reading = {
   readonly kind: "serve_index";
-  readonly asker: Asker;
+  readonly requester: Asker;
   readonly image: ImageId;
-  readonly question: IndexQuestion;
+  readonly query: IndexQuestion;
 };
 
 function read(node: NodeState, waiting: Reading, isTextOnly: boolean): void {
   const {
     image,
-    question: { sums },
+    query: { sums },
   } = waiting;
   const more = {
     ...(isTextOnly ? ({ textOnly: true } as const) : {}),
@@ -75,7 +75,7 @@ function read(node: NodeState, waiting: Reading, isTextOnly: boolean): void {
 }
 
 export function indexRead(node: NodeState, waiting: Reading, result: DiskResult): void {
-  const { asker, image, question } = waiting;
+  const { requester: asker, image, query: question } = waiting;
   if (!result.ok && result.code === "index_not_text" && takesBytes(node, asker.conn))
     return read(node, waiting, false);
   const value = result.ok ? result.value : null;
@@ -95,7 +95,7 @@ export function indexRead(node: NodeState, waiting: Reading, result: DiskResult)
 
 /** Returns the in-memory index text of an image that is being downloaded, since it may not be on the disk yet. */
 function arrivingIndex({ downloads: { running, early } }: NodeState, image: ImageId): Uint8Array | null {
-  for (const { promised, index, text } of [...running.values(), ...early.values()])
+  for (const { pending: promised, index, text } of [...running.values(), ...early.values()])
     if (promised.image === image && index !== null && text !== null) return text;
   return null;
 }

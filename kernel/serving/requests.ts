@@ -34,17 +34,17 @@ import { mayRead, mayUploadTo, seesAll } from "../trust/reading.ts";
 
 export function request(node: NodeState, conn: ConnId, id: number, message: Request): void {
   const asker: Asker = { conn, request: id, credit: 0 };
-  if (!beginAnswer(node.links, conn)) {
+  if (!beginAnswer(node.connections, conn)) {
     const response: Response = { type: "Error", text: TOO_MANY_REQUESTS };
-    send(node.links, conn, { kind: "response", id, response }, node.out);
+    send(node.connections, conn, { kind: "response", id, response }, node.effects);
     return;
   }
-  if (node.life.phase !== "running") return answerError(node, asker, "not_running");
+  if (node.runtime.phase !== "running") return answerError(node, asker, "not_running");
   if (!isAllowed(node, conn, message)) return refuse(node, asker, message);
   switch (message.type) {
     case "AppendDir":
     case "ReplaceDir": {
-      if (!watchPath(node.watch, conn, message, node.config.limits))
+      if (!watchPath(node.receipts, conn, message, node.config.limits))
         return answerError(node, asker, "too_many_watches");
       const { path, image, timestamp, signatures, canary } = message;
       const upload: Upload = {
@@ -69,10 +69,10 @@ export function request(node: NodeState, conn: ConnId, id: number, message: Requ
     case "GetBlocks":
     case "GetTimes":
     case "GetBaseDir": {
-      const credit = creditFor(message, answerBytesMax(node.links, conn));
+      const credit = creditFor(message, answerBytesMax(node.connections, conn));
       const who = whoAsks(node, conn);
       const question: Parked = {
-        asker: { ...asker, credit },
+        requester: { ...asker, credit },
         request: mayWait(node, conn, who, message),
         at: node.now.mono,
       };
@@ -93,7 +93,7 @@ export function request(node: NodeState, conn: ConnId, id: number, message: Requ
  * permission.
  */
 function isAllowed(node: NodeState, conn: ConnId, message: Request): boolean {
-  const proof = proofOf(node.links, conn);
+  const proof = proofOf(node.connections, conn);
   switch (message.type) {
     case "AppendDir":
     case "ReplaceDir":
@@ -137,7 +137,7 @@ function refuse(node: NodeState, asker: Asker, message: Request): void {
     "signature_mismatch",
     "the client has not authenticated with a key that is allowed to deploy to this path",
   ];
-  const client = node.links.conns.get(asker.conn)?.address;
+  const client = node.connections.conns.get(asker.conn)?.address;
   trace(node, "upload_refused", { path, image, reason, detail, ...(client === undefined ? {} : { client }) });
   answer(node, asker, { type, accepted: false, reason, hosts: new Map() });
 }
@@ -159,36 +159,36 @@ function sizeFor(node: NodeState, message: BulkRequest): number {
   const path = message.type === "GetBlocks" ? message.path : message.hint?.path;
   if (path === undefined || levelOf(path) < 1) return Infinity;
   const download = node.downloads.running.get(path);
-  const image = message.type === "GetBlocks" ? message.image : (download?.promised.image ?? null);
-  const fetched = download?.promised.image === image ? download?.index : null;
+  const image = message.type === "GetBlocks" ? message.image : (download?.pending.image ?? null);
+  const fetched = download?.pending.image === image ? download?.index : null;
   const there = image ?? getEntry(node.catalog, path).committed?.image;
   const index = fetched ?? (there === undefined ? null : cachedIndex(node.serving.indexes, there));
   return index?.totalBytes ?? Infinity;
 }
 
 function whoAsks(node: NodeState, conn: ConnId): "stranger" | "peer" | "follower" {
-  const address = node.links.conns.get(conn)?.address;
+  const address = node.connections.conns.get(conn)?.address;
   if (address === undefined || !isPeersHost(node.gossip.view, address)) return "stranger";
-  return speaks(node.links, conn, "follow") ? "follower" : "peer";
+  return speaks(node.connections, conn, "follow") ? "follower" : "peer";
 }
 
 /** Closes connections that send requests but do not read the responses. Called once per gossip round. */
 export function endStuck(node: NodeState): void {
-  for (const conn of stuck(node.serving.credit, node.now.mono)) node.out.push({ kind: "close", conn });
+  for (const conn of stuck(node.serving.credit, node.now.mono)) node.effects.push({ kind: "close", conn });
 }
 
 /** Serves queued requests as far as flow-control credit and the upload bandwidth limit allow. */
 export function serveParked(node: NodeState): void {
   const { serving } = node;
   const { credit } = serving;
-  serving.isHeld = false;
+  serving.isThrottled = false;
   if (credit.waiting.size === 0) return;
   while (mayUpload(node)) {
     const question = next(credit);
     if (question === null) return;
     serve(node, question);
   }
-  serving.isHeld = true;
+  serving.isThrottled = true;
 }
 
 function mayUpload({ serving, config, now }: NodeState): boolean {
@@ -199,13 +199,13 @@ function mayUpload({ serving, config, now }: NodeState): boolean {
  * Returns true if a block request has been queued behind the bandwidth limit for too long. The requester tries another
  * server after `requestMs`, so a late response would only take bandwidth from responses that are still wanted.
  */
-function isTooLate(node: NodeState, { asker, request: { type }, at }: Parked): boolean {
+function isTooLate(node: NodeState, { requester: asker, request: { type }, at }: Parked): boolean {
   if (node.config.settings.uploadRate === null || (type !== "GetBlock" && type !== "GetBlocks")) return false;
-  return node.now.mono - at > node.config.limits.requestMs / 2 && speaks(node.links, asker.conn, "follow");
+  return node.now.mono - at > node.config.limits.requestMs / 2 && speaks(node.connections, asker.conn, "follow");
 }
 
 function serve(node: NodeState, question: Parked): void {
-  const { asker, request: message } = question;
+  const { requester: asker, request: message } = question;
   beginBytes(node.serving.pace, asker.credit);
   // Check again, because the user's permission may have been revoked while the request was queued.
   if (!isAllowed(node, asker.conn, message)) return answerError(node, asker, MAY_NOT_READ);
@@ -228,7 +228,7 @@ function serve(node: NodeState, question: Parked): void {
           : partOfListing(node.catalog, message.path, message.part);
       const { configHash } = directory;
       const keepListHash = digestOfKeepList(listedNames(node.retention, message.path));
-      const canaries = speaks(node.links, asker.conn, "canary") ? canariesIn(node, message.path) : null;
+      const canaries = speaks(node.connections, asker.conn, "canary") ? canariesIn(node, message.path) : null;
       const plans = canaries === null ? {} : { canaries }; // an empty map means that all releases have finished
       return answer(node, asker, { type: "GetBaseDir", configHash, keepListHash, listing, ...plans });
     }

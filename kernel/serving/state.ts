@@ -15,7 +15,7 @@ export type ServingState = {
   /** The upload bandwidth limiter. */
   readonly pace: Pace;
   /** True while requests are being delayed by the upload bandwidth limit. */
-  isHeld: boolean;
+  isThrottled: boolean;
   readonly indexes: IndexCache;
   readonly listings: ListingCache;
   /** Block requests that are waiting for an index to be loaded from the disk. */
@@ -35,7 +35,7 @@ export type BulkRequest = Extract<
   Request,
   { type: "GetIndex" | "GetIndexAt" | "GetBlock" | "GetBlocks" | "GetTimes" | "GetBaseDir" }
 >;
-export type Parked = { readonly asker: Asker; readonly request: BulkRequest; readonly at: MonoMs };
+export type Parked = { readonly requester: Asker; readonly request: BulkRequest; readonly at: MonoMs };
 
 /** The blocks requested: one block by its hash and a location hint, or several by their numbers. */
 export type BlockQuestion =
@@ -46,19 +46,19 @@ export type BlockQuestion =
       readonly image: ImageId;
       readonly blocks: readonly number[];
     };
-export type IndexWaiter = { readonly asker: Asker; readonly question: BlockQuestion };
+export type IndexWaiter = { readonly requester: Asker; readonly query: BlockQuestion };
 
 export type ServingWaiting =
   | {
       readonly kind: "serve_index";
-      readonly asker: Asker;
+      readonly requester: Asker;
       readonly image: ImageId;
-      readonly question: IndexQuestion;
+      readonly query: IndexQuestion;
     }
   | { readonly kind: "serve_load"; readonly image: ImageId }
   | {
       readonly kind: "serve_blocks";
-      readonly asker: Asker;
+      readonly requester: Asker;
       /** The length of each block being read. */
       readonly lengths: readonly number[];
       /** The positions of these blocks in the request. Null for a single-block request. */
@@ -72,11 +72,11 @@ export type ServingWaiting =
       readonly kind: "serve_sums";
       readonly image: ImageId;
       readonly block: number;
-      readonly askers: Asker[];
+      readonly requesters: Asker[];
     }
   | {
       readonly kind: "serve_times";
-      readonly asker: Asker;
+      readonly requester: Asker;
       readonly path: VPath;
       readonly image: ImageId;
     };
@@ -85,7 +85,7 @@ export function createServing({ indexCacheBytesMax }: Limits): ServingState {
   return {
     credit: createCredit(),
     pace: createPace(),
-    isHeld: false,
+    isThrottled: false,
     indexes: createIndexCache(indexCacheBytesMax),
     listings: createListingCache(),
     indexWaiters: new Map(),

@@ -23,21 +23,21 @@ export function serveSums(
   asker: Asker,
   { image, path, block }: Extract<Request, { type: "GetSums" }>,
 ): void {
-  const address = node.links.conns.get(asker.conn)?.address;
+  const address = node.connections.conns.get(asker.conn)?.address;
   const isServer = address !== undefined && isPeersHost(node.gossip.view, address);
-  if (!isServer || !speaks(node.links, asker.conn, "moved-blocks"))
+  if (!isServer || !speaks(node.connections, asker.conn, "moved-blocks"))
     return answerError(node, asker, "not for clients");
   const directory = directoryAt(node.config, path);
   if (directory !== undefined && getEntry(node.catalog, path).committed?.image === image) {
-    for (const waiting of node.life.operations.waiting.values())
+    for (const waiting of node.runtime.operations.waiting.values())
       if (waiting.kind === "serve_sums" && waiting.image === image && waiting.block === block)
-        return void waiting.askers.push(asker);
+        return void waiting.requesters.push(asker);
     const place = { path, root: directory.root };
     const request = { kind: "sum_blocks", place, image, block } as const;
-    return disk(node, { kind: "serve_sums", image, block, askers: [asker] }, request);
+    return disk(node, { kind: "serve_sums", image, block, requesters: [asker] }, request);
   }
   const download = node.downloads.running.get(path);
-  if (download?.promised.image !== image) return answerError(node, asker, "image not found");
+  if (download?.pending.image !== image) return answerError(node, asker, "image not found");
   const sums = sumsFor(download, block, fetchView(node));
   const data = typeof sums === "string" ? null : sums;
   answer(node, asker, { type: "GetSums", data, isComing: sums === "coming" });
@@ -45,7 +45,7 @@ export function serveSums(
 
 export function sumsRead(
   node: NodeState,
-  { askers }: Extract<Waiting, { kind: "serve_sums" }>,
+  { requesters: askers }: Extract<Waiting, { kind: "serve_sums" }>,
   result: DiskResult,
 ): void {
   const data = result.ok && result.value.kind === "sums" ? result.value.sums : null;

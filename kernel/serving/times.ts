@@ -18,7 +18,7 @@ export function serveTimes(
   const isThere = levelOf(path) > 0 && readable(getEntry(node.catalog, path)) === image;
   if (directory === undefined || !isThere) return answer(node, asker, { type: "GetTimes", data: null });
   const place = { path, root: directory.root };
-  disk(node, { kind: "serve_times", asker, path, image }, { kind: "list_times", place, image, from });
+  disk(node, { kind: "serve_times", requester: asker, path, image }, { kind: "list_times", place, image, from });
 }
 
 export function timesRead(
@@ -27,5 +27,5 @@ export function timesRead(
   result: DiskResult,
 ): void {
   const isRead = result.ok && result.value.kind === "bytes" && isReadOf(node, { ...waiting, stage: null });
-  answer(node, waiting.asker, { type: "GetTimes", data: isRead ? result.value.bytes : null });
+  answer(node, waiting.requester, { type: "GetTimes", data: isRead ? result.value.bytes : null });
 }

@@ -16,37 +16,37 @@ type Use = `${"reads" | "writes"} ${DiskName}`;
 
 export type Disks = {
   /** Disk requests in flight, oldest first. */
-  readonly asked: Map<OpId, Use>;
+  readonly inFlight: Map<OpId, Use>;
   /** The disks that have made progress since the last stall check. */
-  readonly moved: Set<Use>;
+  readonly progressed: Set<Use>;
   /** How long each disk has had requests in flight without making progress. */
-  readonly stillMs: Map<Use, number>;
+  readonly stalledMs: Map<Use, number>;
   /** Disks that a write probe found frozen. This works even when no requests are in flight. */
   frozen: readonly DiskName[];
 };
 
 export function createDisks(): Disks {
-  return { asked: new Map(), moved: new Set(), stillMs: new Map(), frozen: [] };
+  return { inFlight: new Map(), progressed: new Set(), stalledMs: new Map(), frozen: [] };
 }
 
 function diskOf(request: DiskRequest): DiskName {
   if (request.kind === "adopt") return request.root;
-  return "place" in request && !rowOf(request).work.isRecord ? request.place.root : DATABASE;
+  return "place" in request && !rowOf(request).work.isInDatabase ? request.place.root : DATABASE;
 }
 
-export function diskAsked({ asked }: Disks, op: OpId, request: DiskRequest): void {
-  asked.set(op, `${rowOf(request).work.isChange ? "writes" : "reads"} ${diskOf(request)}`);
+export function diskAsked({ inFlight: asked }: Disks, op: OpId, request: DiskRequest): void {
+  asked.set(op, `${rowOf(request).work.isWrite ? "writes" : "reads"} ${diskOf(request)}`);
 }
 
-/** Records progress on a disk request. `isOver` is true if the request has completed. */
-export function diskMoved({ asked, moved }: Disks, op: OpId, isOver: boolean): void {
+/** Records progress on a disk request. `isAbandoned` is true if the request has completed. */
+export function diskMoved({ inFlight: asked, progressed: moved }: Disks, op: OpId, isOver: boolean): void {
   const use = asked.get(op);
   if (use !== undefined) moved.add(use);
   if (isOver) asked.delete(op);
 }
 
 /** Updates how long each disk has been stalled. `ms` is the time since the last check. */
-export function lookAtDisks({ asked, moved, stillMs }: Disks, ms: number): void {
+export function lookAtDisks({ inFlight: asked, progressed: moved, stalledMs: stillMs }: Disks, ms: number): void {
   const waited = new Set(asked.values());
   for (const use of stillMs.keys()) if (!waited.has(use)) stillMs.delete(use);
   for (const use of waited) {
@@ -60,7 +60,7 @@ export function lookAtDisks({ asked, moved, stillMs }: Disks, ms: number): void 
  * Returns the disk that has made no progress for `longMs`, or null. Requests to other disks may be queued behind it, so
  * only the disk with the oldest stalled request is blamed.
  */
-export function stillDisk({ asked, stillMs }: Disks, longMs: number): DiskName | null {
+export function stillDisk({ inFlight: asked, stalledMs: stillMs }: Disks, longMs: number): DiskName | null {
   for (const use of asked.values())
     if ((stillMs.get(use) ?? 0) >= longMs) return use.slice(use.indexOf(" ") + 1) as DiskName;
   return null;

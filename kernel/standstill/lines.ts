@@ -36,47 +36,47 @@ const PAGE_OF_OLD = "/configs/";
 
 /** Starts probing a peer after a TCP connection or request to it failed. */
 export function suspect(node: NodeState, address: Address): void {
-  const { lines } = node.standstill;
+  const { probes: lines } = node.stalls;
   const place = node.gossip.view.listed.get(address);
   if (lines.has(address) || lines.size >= LINES_MAX || place === undefined || !isThere(node, place)) return;
-  const begin = { since: node.now.mono, triedAt: null, nextAt: node.now.mono, trials: 0, asked: 0 };
-  lines.set(address, { fault: null, ...begin, came: new Set() });
+  const begin = { since: node.now.mono, probedAt: null, nextAt: node.now.mono, failures: 0, inFlight: 0 };
+  lines.set(address, { fault: null, ...begin, received: new Set() });
 }
 
 function isThere(node: NodeState, place: ListedAddress): boolean {
-  const isAway = place.silence?.of === "udp" && place.silence.told !== null;
-  return place.occupant !== null && !place.isLeft && !isAway && !isOwnPlace(node, place);
+  const isAway = place.probes?.of === "udp" && place.probes.reported !== null;
+  return place.currentPeer !== null && !place.isDelisted && !isAway && !isOwnPlace(node, place);
 }
 
 /** Counts an RPC response as a successful probe. A large response proves that the link is healthy. */
-export function answerCame({ links, standstill: { lines } }: NodeState, conn: ConnId, bytes: number): void {
+export function answerCame({ connections: links, stalls: { probes: lines } }: NodeState, conn: ConnId, bytes: number): void {
   if (lines.size === 0) return;
   const address = links.conns.get(conn)?.address;
   const line = address === undefined ? undefined : lines.get(address);
   if (address === undefined || line === undefined) return;
   if (bytes > LONG_BYTES) lines.delete(address);
-  else line.came.add("short");
+  else line.received.add("short");
 }
 
 /** Evaluates finished connectivity probes and starts those that are due. Called once per gossip round. */
 export function tryLines(node: NodeState): void {
-  const { lines } = node.standstill;
+  const { probes: lines } = node.stalls;
   for (const [address, line] of lines) {
     const place = node.gossip.view.listed.get(address);
     if (place === undefined || !isThere(node, place)) {
       lines.delete(address);
       continue;
     }
-    if (line.asked > 0 || node.now.mono < line.nextAt) continue;
-    if (line.triedAt !== null) judge(node, place, line, line.triedAt);
+    if (line.inFlight > 0 || node.now.mono < line.nextAt) continue;
+    if (line.probedAt !== null) judge(node, place, line, line.probedAt);
     if (!lines.has(address)) continue;
-    line.triedAt = node.now.mono;
+    line.probedAt = node.now.mono;
     line.nextAt = (node.now.mono + node.config.limits.stillMs / TRIALS) as MonoMs;
-    line.came.clear();
-    connectionTo(node.links, address, node.now.mono, node.out);
-    const isOld = place.occupant?.features == null;
+    line.received.clear();
+    connectionTo(node.connections, address, node.now.mono, node.effects);
+    const isOld = place.currentPeer?.features == null;
     ask(node, address, line, "short", isOld ? PAGE_OF_OLD : PAGES.short);
-    if (isOld) line.came.add("long");
+    if (isOld) line.received.add("long");
     else ask(node, address, line, "long", PAGES.long);
   }
 }
@@ -89,40 +89,40 @@ function judge(node: NodeState, place: ListedAddress, line: Line, triedAt: MonoM
   const { view } = node.gossip;
   if (forgetSound(node, place.address, line)) return;
   if ((heardThere(view, place) ?? 0) <= triedAt)
-    return askPlace(view, place, node.now.mono, node.life.prng, node.out);
-  line.trials += 1;
-  line.fault = line.came.has("long") ? "barred" : line.came.has("short") ? "narrow" : "closed";
+    return askPlace(view, place, node.now.mono, node.runtime.prng, node.effects);
+  line.failures += 1;
+  line.fault = line.received.has("long") ? "barred" : line.received.has("short") ? "narrow" : "closed";
 }
 
 /** Stops probing a peer if both pages arrived and a connection to it is open. Returns true if it did. */
-function forgetSound({ links, standstill }: NodeState, address: Address, { came }: Line): boolean {
+function forgetSound({ connections: links, stalls: standstill }: NodeState, address: Address, { received: came }: Line): boolean {
   const conn = links.dialled.get(address);
   const isSound = came.has("short") && came.has("long") && conn !== undefined && isOpen(links, conn);
-  return isSound && standstill.lines.delete(address);
+  return isSound && standstill.probes.delete(address);
 }
 
 function ask(node: NodeState, address: Address, line: Line, page: Page, path: string): void {
-  line.asked += 1;
-  const op = operation(node.life.operations, { kind: "trial", address, page });
-  node.out.push({ kind: "http_get", op, address, path });
+  line.inFlight += 1;
+  const op = operation(node.runtime.operations, { kind: "trial", address, page });
+  node.effects.push({ kind: "http_get", op, address, path });
 }
 
 export function trialAnswered(node: NodeState, { address, page }: StandstillWaiting, hasCome: boolean): void {
-  const line = node.standstill.lines.get(address);
+  const line = node.stalls.probes.get(address);
   if (line === undefined) return;
-  line.asked = Math.max(0, line.asked - 1);
-  if (hasCome) line.came.add(page);
+  line.inFlight = Math.max(0, line.inFlight - 1);
+  if (hasCome) line.received.add(page);
   forgetSound(node, address, line);
 }
 
 /** Returns the connectivity fault that has affected a peer for at least `longMs`, or null if none is known. */
 export function faultOf(
-  { standstill: { lines }, config }: NodeState,
+  { stalls: { probes: lines }, config }: NodeState,
   address: Address,
   now: MonoMs,
   longMs: number = config.limits.stillMs,
 ): Fault | null {
   const line = lines.get(address);
-  const isLong = line !== undefined && now - line.since >= longMs && line.trials >= TRIALS_MIN;
+  const isLong = line !== undefined && now - line.since >= longMs && line.failures >= TRIALS_MIN;
   return isLong ? line.fault : null;
 }

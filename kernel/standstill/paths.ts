@@ -34,26 +34,26 @@ export type Cause =
 
 /** Updates each download's stall timers once per gossip round. `ms` is the time since the last check. */
 export function lookAtPaths(node: NodeState, ms: number): void {
-  const { paths, served } = node.standstill;
+  const { paths, diskProgress: served } = node.stalls;
   for (const download of node.downloads.running.values()) {
     const { path, arrivals, phase } = download;
     const before = paths.get(path);
     const lack: Lack = before ?? {
       arrivals,
-      stillMs: 0,
-      diskMs: 0,
-      atServers: null,
+      networkStallMs: 0,
+      diskStallMs: 0,
+      seenAtPeers: null,
       isStalled: false,
       ranAt: node.now.mono,
     };
     if (before === undefined) paths.set(path, lack);
-    lack.diskMs = served.has(path) || !isAtDisk(download) ? 0 : lack.diskMs + ms;
+    lack.diskStallMs = served.has(path) || !isAtDisk(download) ? 0 : lack.diskStallMs + ms;
     const hasCome = lack.arrivals !== arrivals && arrivals > 0; // a restarted download counts from 0 again
-    if (hasCome || phase.kind === "held") lack.stillMs = 0;
-    else if (isAsking(node, download)) lack.stillMs += ms;
-    const { image } = download.promised;
-    if (lack.stillMs > 0 && lack.atServers !== image && giversOf(node, download) === "servers")
-      lack.atServers = image;
+    if (hasCome || phase.kind === "held") lack.networkStallMs = 0;
+    else if (isAsking(node, download)) lack.networkStallMs += ms;
+    const { image } = download.pending;
+    if (lack.networkStallMs > 0 && lack.seenAtPeers !== image && giversOf(node, download) === "servers")
+      lack.seenAtPeers = image;
     lack.arrivals = arrivals;
     lack.ranAt = node.now.mono;
     const wasStalled = lack.isStalled;
@@ -64,7 +64,7 @@ export function lookAtPaths(node: NodeState, ms: number): void {
   for (const [path, lack] of paths) {
     if (node.downloads.running.has(path)) continue;
     // A stall time of zero means that all data arrived and the `check` hook rejected the version, which is not a stall.
-    if (lack.stillMs > 0) lack.stillMs += ms;
+    if (lack.networkStallMs > 0) lack.networkStallMs += ms;
     if (node.now.mono - lack.ranAt >= AGAIN_MS) paths.delete(path);
   }
 }
@@ -77,7 +77,7 @@ function isAsking({ downloads: { pacing } }: NodeState, download: Download): boo
   const { phase, slots } = download;
   if (phase.kind === "asking") return true;
   if (phase.kind !== "blocks" || isSearching(download)) return false;
-  return pacing.heldSince === null || (slots !== null && slots.onWayBytes > 0);
+  return pacing.throttledSince === null || (slots !== null && slots.inFlightBytes > 0);
 }
 
 function isAtDisk(download: Download): boolean {
@@ -88,7 +88,7 @@ function isAtDisk(download: Download): boolean {
 }
 
 /** Returns true if the download is searching or copying blocks on the local disk, to avoid requesting them. */
-function isSearching({ moved, repeats }: Download): boolean {
+function isSearching({ deltaTransfer: moved, duplicates: repeats }: Download): boolean {
   return moved.searching !== null || repeats.running.size > 0;
 }
 
@@ -98,21 +98,21 @@ function isSearching({ moved, repeats }: Download): boolean {
  */
 export function causeFor(node: NodeState, download: Download, now: MonoMs): Cause | null {
   const { limits } = node.config;
-  const lack = node.standstill.paths.get(download.path);
+  const lack = node.stalls.paths.get(download.path);
   if (lack === undefined || download.phase.kind === "held") return null;
   // Use half the threshold to identify the disk, because its stall timer started slightly later than the download's.
-  if (lack.diskMs >= limits.stillMs)
-    return { kind: "disk", disk: stillDisk(node.standstill.disks, limits.stillMs / 2) };
-  if (lack.stillMs < limits.stillMs || !OF_OTHERS.includes(download.phase.kind)) return null;
-  const givers = lack.atServers === download.promised.image ? "servers" : giversOf(node, download);
+  if (lack.diskStallMs >= limits.stillMs)
+    return { kind: "disk", disk: stillDisk(node.stalls.disks, limits.stillMs / 2) };
+  if (lack.networkStallMs < limits.stillMs || !OF_OTHERS.includes(download.phase.kind)) return null;
+  const givers = lack.seenAtPeers === download.pending.image ? "servers" : giversOf(node, download);
   if (givers === "client") return null;
   if (givers === null) return { kind: "gone" };
   return lineOf(node, download, now) ?? { kind: "unknown" };
 }
 
 /** Returns the network fault of a peer that has all or part of the image, if there is one. */
-function lineOf(node: NodeState, { path, promised: { image } }: Download, now: MonoMs): Cause | null {
-  for (const { address, complete, inProgress } of node.gossip.view.talking) {
+function lineOf(node: NodeState, { path, pending: { image } }: Download, now: MonoMs): Cause | null {
+  for (const { address, complete, inProgress } of node.gossip.view.activePeers) {
     // Use half the threshold, because probing started after the download stalled.
     const fault = faultOf(node, address, now, node.config.limits.stillMs / 2);
     if (fault === null) continue;
@@ -127,10 +127,10 @@ function lineOf(node: NodeState, { path, promised: { image } }: Download, now: M
  * gossip, the metric and the log event all report this same condition.
  */
 export function isStalled(node: NodeState, download: Download): boolean {
-  return hasNoConnectedSource(node, download) || causeFor(node, download, node.life.clock.mono) !== null;
+  return hasNoConnectedSource(node, download) || causeFor(node, download, node.runtime.clock.mono) !== null;
 }
 
 /** Stops tracking stalls at a path, because its image was committed or is no longer wanted. */
-export function forgetLack({ standstill: { paths } }: NodeState, path: VPath): void {
+export function forgetLack({ stalls: { paths } }: NodeState, path: VPath): void {
   paths.delete(path);
 }

@@ -25,12 +25,12 @@ const DOWNLOAD = "download ";
 
 /** Records that a disk request has completed, or that a long request is making progress. */
 export function diskHeard(node: NodeState, op: OpId, isOver: boolean): void {
-  diskMoved(node.standstill.disks, op, isOver);
-  const waiting = node.life.operations.waiting.get(op);
-  if (waiting?.kind === "fetch") node.standstill.served.add(waiting.path);
+  diskMoved(node.stalls.disks, op, isOver);
+  const waiting = node.runtime.operations.waiting.get(op);
+  if (waiting?.kind === "fetch") node.stalls.diskProgress.add(waiting.path);
 }
 
-export function freezingTried({ standstill }: NodeState, places: readonly Space[]): void {
+export function freezingTried({ stalls: standstill }: NodeState, places: readonly Space[]): void {
   standstill.disks.frozen = places.flatMap(({ root, isFrozen }) =>
     isFrozen === true ? [root ?? DATABASE] : [],
   );
@@ -38,9 +38,9 @@ export function freezingTried({ standstill }: NodeState, places: readonly Space[
 
 /** Checks disks, connections and downloads for stalls, and updates their problems. Called once per gossip round. */
 export function lookForStandstill(node: NodeState): void {
-  const { standstill } = node;
-  const ms = Math.min(node.now.mono - standstill.lookedAt, LOOK_MS_MAX);
-  standstill.lookedAt = node.now.mono;
+  const { stalls: standstill } = node;
+  const ms = Math.min(node.now.mono - standstill.checkedAt, LOOK_MS_MAX);
+  standstill.checkedAt = node.now.mono;
   lookAtDisks(standstill.disks, ms);
   lookAtPaths(node, ms);
   tryLines(node);
@@ -48,10 +48,10 @@ export function lookForStandstill(node: NodeState): void {
   const still = stillDisk(standstill.disks, Math.min(FROZEN_MS, node.config.limits.stillMs));
   for (const disk of [...standstill.disks.frozen, ...(still === null ? [] : [still])])
     found.set(`frozen disk ${disk}`, `the disk has not responded for at least a minute: ${FROZEN}`);
-  for (const address of standstill.lines.keys()) {
+  for (const address of standstill.probes.keys()) {
     const fault = faultOf(node, address, node.now.mono);
     // Already reported as unreachable.
-    const isTold = node.problems.list.has(`peer ${address}`) || node.peers.excused.has(address);
+    const isTold = node.problems.list.has(`peer ${address}`) || node.membership.explainedSilences.has(address);
     if (fault !== null && !isTold) found.set(`connections of ${address}`, wordsOfLine(node, address, fault));
   }
   for (const path of standstill.paths.keys()) {
@@ -65,7 +65,7 @@ export function lookForStandstill(node: NodeState): void {
 function whatOf(node: NodeState, path: VPath): string | null {
   const download = node.downloads.running.get(path);
   // Keep the existing problem while the download is between an abort and its retry.
-  if (download === undefined) return node.standstill.told.get(`${DOWNLOAD}${path}`) ?? null;
+  if (download === undefined) return node.stalls.reported.get(`${DOWNLOAD}${path}`) ?? null;
   const cause = causeFor(node, download, node.now.mono);
   return cause === null ? null : `no data has arrived for several minutes: ${wordsOf(cause, node)}`;
 }
@@ -76,7 +76,7 @@ function whatOf(node: NodeState, path: VPath): string | null {
  */
 function tell(node: NodeState, found: ReadonlyMap<About, string>): void {
   const { list } = node.problems;
-  const { told } = node.standstill;
+  const { reported: told } = node.stalls;
   for (const [about, what] of told) {
     if (found.has(about)) continue;
     if (list.get(about) === what) problem(node, about, null);
@@ -113,7 +113,7 @@ function wordsOf(cause: Cause, node: NodeState): string {
     case "disk":
       return `the disk of ${cause.disk ?? "this server"} is not responding: ${FROZEN}`;
     case "line": {
-      const own = node.peers.excused.has(cause.address) ? node.problems.list.get("network") : undefined;
+      const own = node.membership.explainedSilences.has(cause.address) ? node.problems.list.get("network") : undefined;
       return own ?? wordsOfLine(node, cause.address, cause.fault);
     }
     case "gone":

@@ -9,14 +9,14 @@ import { createDisks, type Disks } from "./disks.ts";
 export type StandstillState = {
   readonly disks: Disks;
   /** Connectivity probes of peers that gossip over UDP but did not respond over TCP. */
-  readonly lines: Map<Address, Line>;
+  readonly probes: Map<Address, Line>;
   /** Download progress of each path that is waiting for data. */
   readonly paths: Map<VPath, Lack>;
   /** Paths for which a disk request has made progress since the last stall check. */
-  readonly served: Set<VPath>;
+  readonly diskProgress: Set<VPath>;
   /** The problems that this module has reported, with their messages. */
-  readonly told: Map<About, string>;
-  lookedAt: MonoMs;
+  readonly reported: Map<About, string>;
+  checkedAt: MonoMs;
 };
 
 export type Fault =
@@ -30,15 +30,15 @@ export type Fault =
 export type Line = {
   /** The fault that the last probe found. Null until the first probe has finished. */
   fault: Fault | null;
-  /** When probing started. No probe has succeeded since then, and `trials` probes have failed. */
+  /** When probing started. No probe has succeeded since then, and `failures` probes have failed. */
   readonly since: MonoMs;
-  trials: number;
+  failures: number;
   /** When the last probe started, or null before the first. The next starts at `nextAt`. */
-  triedAt: MonoMs | null;
+  probedAt: MonoMs | null;
   nextAt: MonoMs;
-  /** Number of the current probe's HTTP requests that are in flight. `came` holds the pages that have arrived. */
-  asked: number;
-  readonly came: Set<Page>;
+  /** Number of the current probe's HTTP requests that are in flight. `received` holds the pages that have arrived. */
+  inFlight: number;
+  readonly received: Set<Page>;
 };
 
 /** The two sizes of HTTP probe: a short page fits into one packet, and a long page does not. */
@@ -49,14 +49,14 @@ export type Lack = {
   /** The download's count of received indexes and blocks at the last stall check. */
   arrivals: number;
   /** How long the download has been waiting for remote data without receiving any. */
-  stillMs: number;
+  networkStallMs: number;
   /** How long the download has been waiting for the disk without any progress. */
-  diskMs: number;
+  diskStallMs: number;
   /**
    * The image that peers were seen to have during this stall. It is remembered because they gossip it only
    * occasionally.
    */
-  atServers: ImageId | null;
+  seenAtPeers: ImageId | null;
   /** Whether the download was stalled in the previous round, so that each stall is logged only once. */
   isStalled: boolean;
   /** When a download was last running at this path. */
@@ -66,10 +66,10 @@ export type Lack = {
 export function createStandstill({ mono }: Now): StandstillState {
   return {
     disks: createDisks(),
-    lines: new Map(),
+    probes: new Map(),
     paths: new Map(),
-    served: new Set(),
-    told: new Map(),
-    lookedAt: mono,
+    diskProgress: new Set(),
+    reported: new Map(),
+    checkedAt: mono,
   };
 }

@@ -22,12 +22,12 @@ import type { Comeback } from "./request.ts";
  */
 export type Hidden = {
   readonly base: Handle;
-  readonly kept: FileName;
+  readonly retained: FileName;
   readonly trees: readonly FileName[];
 };
 
 export function hiddenOf(base: Handle, name: string, { kept, hidden }: Comeback): Hidden {
-  return { base, kept: stageName(name, kept), trees: hidden.map((stage) => stageName(name, stage)) };
+  return { base, retained: stageName(name, kept), trees: hidden.map((stage) => stageName(name, stage)) };
 }
 
 /**

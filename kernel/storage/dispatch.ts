@@ -27,7 +27,7 @@ export type DispatchState = {
   readonly others: Queued[];
   readonly running: Map<OpId, DiskRequest>;
   /** For each lock that is held: the number of running requests that hold it, and whether it is held exclusively. */
-  readonly locks: Map<string, { alone: boolean; count: number }>;
+  readonly locks: Map<string, { isExclusive: boolean; count: number }>;
 };
 
 export function createDispatch(): DispatchState {
@@ -82,16 +82,16 @@ function start(state: DispatchState, waiting: Queued, lock: string | null): void
   assert(!state.running.has(waiting.op), "an operation starts only once");
   state.running.set(waiting.op, waiting.request);
   if (lock === null) return;
-  const taken = state.locks.get(lock) ?? { alone: false, count: 0 };
-  assert(!taken.alone, "no request starts while its lock is held exclusively");
-  taken.alone = !isShared(waiting.request);
+  const taken = state.locks.get(lock) ?? { isExclusive: false, count: 0 };
+  assert(!taken.isExclusive, "no request starts while its lock is held exclusively");
+  taken.isExclusive = !isShared(waiting.request);
   taken.count += 1;
   state.locks.set(lock, taken);
 }
 
 function free(state: DispatchState, lock: string, request: DiskRequest): boolean {
   const taken = state.locks.get(lock);
-  return taken === undefined || (isShared(request) && !taken.alone);
+  return taken === undefined || (isShared(request) && !taken.isExclusive);
 }
 
 function isBehind(passed: ReadonlyMap<string, OpId>, lock: string, { op }: Queued): boolean {

@@ -58,21 +58,21 @@ export type FileTimes = {
   /** The modification time to give files with new content. */
   readonly fresh: number;
   /** Upper limit for any modification time that this commit assigns. */
-  readonly bound: number;
+  readonly limit: number;
   /** The latest modification time of any file in the stage so far. */
   latest: number;
   /** The latest modification time among hard-linked files, which keep the milliseconds of an earlier signature. */
   linkedMs: number;
 };
 
-export type TimeBounds = Pick<FileTimes, "seen" | "bound">;
+export type TimeBounds = Pick<FileTimes, "seen" | "limit">;
 
 /**
  * Returns conservative time limits for predicting a commit: one that runs at `wallMs` or later has the same `seen` and
- * at least this `bound`.
+ * at least this `limit`.
  */
 export function timeBoundsOf(wallMs: number, seen: number): TimeBounds {
-  return { seen, bound: Math.max(1, Math.floor(wallMs / 1_000) + AHEAD_SECONDS_MAX) };
+  return { seen, limit: Math.max(1, Math.floor(wallMs / 1_000) + AHEAD_SECONDS_MAX) };
 }
 
 /**
@@ -81,13 +81,13 @@ export function timeBoundsOf(wallMs: number, seen: number): TimeBounds {
  * @param wallMs  the current wall-clock time
  */
 export function timesOf(signedMs: number, wallMs: number, seen: number): FileTimes {
-  const near = timeBoundsOf(wallMs, seen).bound;
+  const near = timeBoundsOf(wallMs, seen).limit;
   const later = Math.max(Math.min(Math.floor(signedMs / 1_000), near), seen + 1);
   const ahead = later - near;
   if (ahead > 0 && ahead <= WAIT_SECONDS_MAX)
     refuse("clock_behind", `${ahead} s until new files can have later times than the previous version`);
   const fresh = ahead > SET_BACK_SECONDS_MAX ? near : later;
-  return { signedMs, seen, fresh, bound: Math.max(fresh, near), latest: fresh, linkedMs: 0 };
+  return { signedMs, seen, fresh, limit: Math.max(fresh, near), latest: fresh, linkedMs: 0 };
 }
 
 /**
@@ -139,7 +139,7 @@ function msOf({ signedMs }: FileTimes, seconds: number): number {
 export function canStayLinked(times: TimeBounds, file: FileStat, before: FileStat | null): boolean {
   const isSame = file.identity === before?.identity;
   const isLater = file.modified > Math.max(times.seen, before?.modified ?? 0);
-  return isSame || (isLater && file.modified <= times.bound);
+  return isSame || (isLater && file.modified <= times.limit);
 }
 
 /** Like `canStayLinked`, but also records the time of a file that remains linked. */
@@ -151,7 +151,7 @@ export function takeShared(times: FileTimes, file: FileStat, before: FileStat | 
 }
 
 function noted(times: FileTimes, wanted: number): number {
-  const seconds = Math.min(wanted, times.bound);
+  const seconds = Math.min(wanted, times.limit);
   times.latest = Math.max(times.latest, seconds);
   return seconds;
 }

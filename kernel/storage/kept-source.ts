@@ -24,11 +24,11 @@ import { RACY, REMOTE, UNCACHEABLE } from "./stamps.ts";
  * A directory of the cached tree: its own entry number, the end of its files and symbolic links, and the names of its
  * subdirectories.
  */
-export type KeptFolder = { readonly entry: number; readonly end: number; readonly folders: FileName[] };
+export type KeptFolder = { readonly entry: number; readonly end: number; readonly subdirectories: FileName[] };
 
 export type Copying = {
   readonly builder: IndexBuilder;
-  readonly kept: Kept | null;
+  readonly cached: Kept | null;
   /** The directories of the cached tree, keyed by path with a trailing slash. */
   readonly folders: ReadonlyMap<string, KeptFolder>;
   /** The stat fingerprint of each entry added so far, in a buffer with spare capacity. */
@@ -53,7 +53,7 @@ export function createCopying(builder: IndexBuilder, kept: Kept | null): Copying
   const stamps = new Uint32Array((kept?.stamps.length ?? 0) + LOOKS_AT_ONCE * STAMP_WORDS);
   return {
     builder,
-    kept,
+    cached: kept,
     folders,
     stamps,
     flags: new Uint8Array(LOOKS_AT_ONCE),
@@ -69,8 +69,8 @@ export function foldersOf(tree: IndexBody): ReadonlyMap<string, KeptFolder> {
     const next = tree.kinds.indexOf(KIND_DIRECTORY, entry + 1);
     const path = directoryPathOf(tree, own);
     const name = path.lastIndexOf("/") + 1;
-    folders.get(path.slice(0, name))?.folders.push(path.slice(name) as FileName);
-    folders.set(`${path}/`, { entry, end: next < 0 ? tree.entryCount : next, folders: [] });
+    folders.get(path.slice(0, name))?.subdirectories.push(path.slice(name) as FileName);
+    folders.set(`${path}/`, { entry, end: next < 0 ? tree.entryCount : next, subdirectories: [] });
     entry = next;
   }
   return folders;
@@ -78,9 +78,9 @@ export function foldersOf(tree: IndexBody): ReadonlyMap<string, KeptFolder> {
 
 /**
  * A cached directory compared with the disk. `same` has a match flag for the directory itself and for each file and
- * symbolic link; `passed` counts the flags already processed.
+ * symbolic link; `processed` counts the flags already processed.
  */
-export type Looked = KeptFolder & { readonly tree: IndexBody; readonly same: Uint8Array; passed: number };
+export type Looked = KeptFolder & { readonly tree: IndexBody; readonly same: Uint8Array; processed: number };
 
 export function* lookAgain(
   dir: Handle,
@@ -97,7 +97,7 @@ export function* lookAgain(
     const found = yield* orElse(null, compareStamps(dir, { starts, bytes: tree.names, stamps: own, plain }));
     if (found !== null) same.set(found, first - folder.entry);
   }
-  return { entry: folder.entry, end: folder.end, folders: folder.folders, tree, same, passed: 1 };
+  return { entry: folder.entry, end: folder.end, subdirectories: folder.subdirectories, tree, same, processed: 1 };
 }
 
 export function* compareStamps(dir: Handle, stamped: Stamped): StorageProgram<Uint8Array> {
@@ -110,7 +110,7 @@ export function* compareStamps(dir: Handle, stamped: Stamped): StorageProgram<Ui
  * For a directory whose listing is unchanged, returns the names that still need a stat call (changed files and all
  * subdirectories), in listing order.
  */
-export function othersOf({ tree, entry, same, folders }: Looked): readonly FileName[] {
+export function othersOf({ tree, entry, same, subdirectories: folders }: Looked): readonly FileName[] {
   const others: FileName[] = [];
   for (let nth = same.indexOf(0); nth >= 0; nth = same.indexOf(0, nth + 1))
     others.push(ownNameOf(tree, entry + nth) as FileName);
@@ -135,20 +135,20 @@ export function othersAmong(
  */
 export function takeBefore(copying: Copying, looked: Looked, name: FileName | null): void {
   const { tree, entry, same } = looked;
-  let [low, high] = [name === null ? same.length : looked.passed, same.length];
+  let [low, high] = [name === null ? same.length : looked.processed, same.length];
   while (low < high) {
     const middle = (low + high) >> 1;
     if (compareName(tree, entry + middle, name ?? "") < 0) low = middle + 1;
     else high = middle;
   }
   const some = same.subarray(0, low);
-  for (let first = some.indexOf(1, looked.passed); first >= 0; ) {
+  for (let first = some.indexOf(1, looked.processed); first >= 0; ) {
     const gap = some.indexOf(0, first);
     const end = gap < 0 ? low : gap;
     take(copying, entry + first, entry + end);
     first = some.indexOf(1, end);
   }
-  looked.passed = low;
+  looked.processed = low;
 }
 
 /** Queues a range of cached entries for copying, merging it with the queued range if they are adjacent. */
@@ -165,7 +165,7 @@ export function take(copying: Copying, first: number, end: number): void {
  * the walk.
  */
 export function copyTaken(copying: Copying): void {
-  const { builder, kept, next, nextEnd } = copying;
+  const { builder, cached: kept, next, nextEnd } = copying;
   if (kept === null || next === nextEnd) return;
   copying.runs.push({ before: next, after: builder.entryCount, count: nextEnd - next });
   addStamps(copying, builder.entryCount, kept.stamps.subarray(next * STAMP_WORDS, nextEnd * STAMP_WORDS));

@@ -96,7 +96,7 @@ function* readAll(records: Handle, undeleted: Undeleted[]): StorageProgram<reado
 function decodeRecord(bytes: Uint8Array): KeptTree | null {
   const file = decodeStateFile(bytes);
   if (!file.ok) return null;
-  const { path, state, promise } = file.value;
+  const { path, state, pending: promise } = file.value;
   const stage = parseTag(promise?.stage);
   if (path === null || stage === null) return null;
   const record = { path, state, stage, isTakenBack: promise?.mode === TAKEN_BACK };

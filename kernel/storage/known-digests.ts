@@ -49,13 +49,13 @@ export function isWorthKeeping({ entryCount, totalBytes }: IndexBody): boolean {
 /** The inputs of a cache lookup. `listed` counts the names in cacheable directories that the walk had to list. */
 export type Recalled = {
   readonly shelf: Shelf;
-  readonly kept: Kept | null;
+  readonly cached: Kept | null;
   readonly observed: Observations;
   readonly listed: number;
 };
 
 /** Copies cached hashes into the tree, and returns which entries they cover. */
-export function findKnown(tree: IndexBody, { shelf, kept, observed, listed }: Recalled): Known {
+export function findKnown(tree: IndexBody, { shelf, cached: kept, observed, listed }: Recalled): Known {
   const { stamps, flags, cached: runs } = observed;
   const found = new Uint8Array(tree.entryCount).fill(1);
   for (const { before, after, count } of runs)

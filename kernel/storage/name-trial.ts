@@ -56,7 +56,7 @@ export function* tryNames(
 ): StorageProgram<void> {
   // This is the longest temporary name that is derived from the image's name.
   const around = foreignName(nameOf(path), stage);
-  const { long, alike } = doubtsOf(index, top, ages);
+  const { longest: long, collisions: alike } = doubtsOf(index, top, ages);
   if (around.length > SHORT_NAME_BYTES && !(yield* isTaken(base, around)))
     throw new FsFailure(
       "name_too_long",
@@ -128,22 +128,22 @@ function shown(prefix: ByteString, name: FileName): string {
 
 type Doubts = {
   /** The longest name, if it exceeds `SHORT_NAME_BYTES`. A file system that accepts it accepts all the others. */
-  long: { readonly prefix: ByteString; readonly name: FileName } | null;
+  longest: { readonly prefix: ByteString; readonly name: FileName } | null;
   /** The groups of names that may collide. A group that occurs in several directories is listed once. */
-  readonly alike: Map<string, Group>;
+  readonly collisions: Map<string, Group>;
 };
 
 function doubtsOf(index: PackedIndex, top: Folder, ages: Uint8Array | null): Doubts {
-  const doubts: Doubts = { long: null, alike: new Map() };
+  const doubts: Doubts = { longest: null, collisions: new Map() };
   function look(folder: Folder): void {
     if ((ages?.[folder.first - 1] ?? 0) > 0) return;
     const names = isPlain(index, folder) ? [] : namesIn(folder);
     for (const name of names)
-      if (name.length > (doubts.long?.name.length ?? SHORT_NAME_BYTES))
-        doubts.long = { prefix: folder.prefix, name };
+      if (name.length > (doubts.longest?.name.length ?? SHORT_NAME_BYTES))
+        doubts.longest = { prefix: folder.prefix, name };
     for (const group of alikeOf(names)) {
       const key = group.join("/");
-      if (!doubts.alike.has(key)) doubts.alike.set(key, { prefix: folder.prefix, names: group });
+      if (!doubts.collisions.has(key)) doubts.collisions.set(key, { prefix: folder.prefix, names: group });
     }
     for (const inner of foldersIn(folder)) look(inner);
   }

@@ -77,7 +77,7 @@ export function decodePromise(bytes: Uint8Array): StoredPromise | null {
   return file.ok ? promiseOf(file.value) : null;
 }
 
-export function promiseOf({ state, promise, canary }: StateFile): StoredPromise {
+export function promiseOf({ state, pending: promise, canary }: StateFile): StoredPromise {
   const stage = parseTag(promise?.stage);
   const mode = stage !== null && promise?.mode === "append" ? "append" : "replace";
   return { state, stage, mode, ...(canary === null ? {} : { canary }) };

@@ -107,14 +107,14 @@ export function* walk(rootName: RootName, shelf?: Shelf): StorageProgram<Walked>
   const walking: Walking = {
     ...names,
     builder,
-    copying,
+    merge: copying,
     startedAtMs,
     predatesWalk: true,
     listed: 0,
-    looks: 0,
+    statsSinceCheckpoint: 0,
   };
   if (((yield* stat(top)).mode & OPEN_DIRECTORY) !== OPEN_DIRECTORY) walking.closed.push("/" as ByteString);
-  yield* walkFolder(top, { prefix: "/" as ByteString, depth: 0, isClosed: false }, walking);
+  yield* walkFolder(top, { prefix: "/" as ByteString, depth: 0, isPrivate: false }, walking);
   copyTaken(copying);
   // Check the limits again, because entries copied from the cache were not checked individually.
   checkEntries(builder.entryCount);
@@ -132,7 +132,7 @@ export function* walk(rootName: RootName, shelf?: Shelf): StorageProgram<Walked>
     tree,
     observed,
     ...names,
-    known: findKnown(tree, { shelf, kept, observed, listed: walking.listed }),
+    known: findKnown(tree, { shelf, cached: kept, observed, listed: walking.listed }),
   };
 }
 
@@ -141,7 +141,7 @@ type Walking = {
   readonly skipped: ByteString[];
   readonly closed: ByteString[];
   readonly privileged: ByteString[];
-  readonly copying: Copying;
+  readonly merge: Copying;
   /** The start time of the walk, according to the clock that local file systems use for timestamps. */
   readonly startedAtMs: number;
   /** True while every entry seen so far was last changed before the walk began. */
@@ -149,16 +149,16 @@ type Walking = {
   /** Number of names in cacheable directories that had to be listed. It helps decide whether to rewrite the cache. */
   listed: number;
   /** Number of entries examined since the last checkpoint. */
-  looks: number;
+  statsSinceCheckpoint: number;
 };
 
-/** A directory to walk. `isClosed` is true if it, or an ancestor, is already reported as not world-readable. */
-type Visit = { readonly prefix: ByteString; readonly depth: number; readonly isClosed: boolean };
+/** A directory to walk. `isPrivate` is true if it, or an ancestor, is already reported as not world-readable. */
+type Visit = { readonly prefix: ByteString; readonly depth: number; readonly isPrivate: boolean };
 
 /** Walks one directory in index order: files and symbolic links first, then subdirectories. */
 function* walkFolder(dir: Handle, visit: Visit, walking: Walking): StorageProgram<void> {
   const { prefix, depth } = visit;
-  const { builder, copying } = walking;
+  const { builder, merge: copying } = walking;
   const looked = yield* lookAt(dir, visit, walking);
   const entry = builder.entryCount + copying.nextEnd - copying.next;
   const skipped = walking.skipped.length;
@@ -192,7 +192,7 @@ function* walkFolder(dir: Handle, visit: Visit, walking: Walking): StorageProgra
       inner.prefix.slice(0, -1) as ByteString,
       inner.prefix.slice(prefix.length, -1) as FileName,
     ];
-    if (++walking.looks >= LOOKS_AT_ONCE) yield* pause(walking);
+    if (++walking.statsSinceCheckpoint >= LOOKS_AT_ONCE) yield* pause(walking);
     yield* using(atEntry(path, openDirectory(dir, name)), (handle) => walkFolder(handle, inner, walking));
   }
 }
@@ -201,11 +201,11 @@ function* walkFolder(dir: Handle, visit: Visit, walking: Walking): StorageProgra
  * Compares a directory with the scan cache, or returns null if it is not cached. Files that cause a warning count as
  * changed, so that the warning is repeated.
  */
-function* lookAt(dir: Handle, { prefix, isClosed }: Visit, walking: Walking): StorageProgram<Looked | null> {
-  const kept = walking.copying.kept;
-  const folder = walking.copying.folders.get(prefix);
+function* lookAt(dir: Handle, { prefix, isPrivate: isClosed }: Visit, walking: Walking): StorageProgram<Looked | null> {
+  const kept = walking.merge.cached;
+  const folder = walking.merge.folders.get(prefix);
   if (kept === null || folder === undefined) return null;
-  walking.looks += folder.end - folder.entry;
+  walking.statsSinceCheckpoint += folder.end - folder.entry;
   return yield* lookAgain(dir, kept, folder, { set: isClosed ? 0 : OPEN_FILE, clear: PRIVILEGE_BITS });
 }
 
@@ -217,17 +217,17 @@ function* addNames(
   dir: Handle,
   names: readonly FileName[],
   looked: Looked | null,
-  { prefix, depth, isClosed }: Visit,
+  { prefix, depth, isPrivate: isClosed }: Visit,
   walking: Walking,
 ): StorageProgram<readonly Visit[]> {
-  const { builder, copying } = walking;
+  const { builder, merge: copying } = walking;
   const folders: Visit[] = [];
   let many: NamesFound | null = null;
   for (const [at, name] of names.entries()) {
     const path = (prefix + name) as ByteString;
     if (path.length > PATH_BYTES_MAX) throw new FsFailure("name_too_long", "list", path);
     checkEntries(builder.entryCount + 1);
-    if (++walking.looks >= LOOKS_AT_ONCE) yield* pause(walking);
+    if (++walking.statsSinceCheckpoint >= LOOKS_AT_ONCE) yield* pause(walking);
     const nth = at % FILES_AT_ONCE;
     if (nth === 0) many = yield* findNames(dir, names.slice(at, at + FILES_AT_ONCE));
     const found = many ?? (yield* atEntry(path, statNames(dir, [name])));
@@ -239,7 +239,7 @@ function* addNames(
     if (closes) walking.closed.push(path);
     if (kind === "other") walking.skipped.push(path);
     if (kind === "directory")
-      folders.push({ prefix: `${path}/` as ByteString, depth: depth + 1, isClosed: isClosed || closes });
+      folders.push({ prefix: `${path}/` as ByteString, depth: depth + 1, isPrivate: isClosed || closes });
     if (kind !== "file" && kind !== "link") continue;
     if (looked !== null) takeBefore(copying, looked, name);
     copyTaken(copying);
@@ -261,7 +261,7 @@ function noteAge(walking: Walking, { isLocal, settledAtMs }: NamesFound, nth: nu
 }
 
 function pause(walking: Walking): StorageProgram<void> {
-  walking.looks = 0;
+  walking.statsSinceCheckpoint = 0;
   return checkpoint();
 }
 

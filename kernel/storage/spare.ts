@@ -70,7 +70,7 @@ type Shared = {
   readonly ageMin: number;
   readonly stamps: Stamps;
   /** Output: the fingerprints of the directories that have been trimmed or moved. */
-  readonly noted: number[];
+  readonly newFingerprints: number[];
 };
 
 type Taking = Shared & { readonly prepared: Prepared; readonly settled: Uint8Array };
@@ -85,12 +85,12 @@ export function* trimSpare(
 ): StorageProgram<Stamps> {
   const index = yield* knownIndex(db, present.image);
   const { stamps } = spare;
-  const shared: Shared = { index, ages: present.ages, ageMin: spare.behind, stamps, noted: [] };
+  const shared: Shared = { index, ages: present.ages, ageMin: spare.behind, stamps, newFingerprints: [] };
   const top = topOf(index);
   // Delete the record first, or a restart would mistake the trimmed tree for a retained version.
   yield* dropRecord(db, place.path, spare.stage);
   yield* usingTree(place, spare.stage, (dir) => trimTree(dir, top, shared));
-  return withStamps(stamps, shared.noted);
+  return withStamps(stamps, shared.newFingerprints);
 }
 
 function* trimTree(tree: Handle, top: Folder, shared: Shared): StorageProgram<void> {
@@ -121,7 +121,7 @@ function* trimFolder(dir: Handle, folder: Folder, shared: Shared): StorageProgra
     if (count % NAMES_AT_ONCE === NAMES_AT_ONCE - 1) yield* checkpoint();
     yield* removeTree(dir, name);
   }
-  if (isOurs && going.length > 0) shared.noted.push(stampOf(folder, yield* stat(dir)));
+  if (isOurs && going.length > 0) shared.newFingerprints.push(stampOf(folder, yield* stat(dir)));
   yield* checkpoint();
 }
 
@@ -159,12 +159,12 @@ export function* takeSpare(
   const settled = new Uint8Array(index.entryCount);
   if (spare === null) return { ...NOTHING_INHERITED, ages, settled };
   const { stamps } = spare;
-  const taking: Taking = { index, ages, ageMin: spare.behind + 1, stamps, noted: [], prepared, settled };
+  const taking: Taking = { index, ages, ageMin: spare.behind + 1, stamps, newFingerprints: [], prepared, settled };
   const tree = stageName(nameOf(place.path), spare.stage);
   const isDropped = (yield* orElse(null, dropRecord(db, place.path, spare.stage))) !== null;
   const take = usingPath(base, [tree], (from) => takeTree(from, dir, topOf(index), taking));
   if (isDropped) yield* orElse(undefined, take);
-  return { ages, settled, stamps: withStamps(NOTHING_INHERITED.stamps, taking.noted) };
+  return { ages, settled, stamps: withStamps(NOTHING_INHERITED.stamps, taking.newFingerprints) };
 }
 
 /** Moves the unchanged entries of the spare directory `from` into the newly created directory `to`. */
@@ -202,7 +202,7 @@ function* takeWhole(
   if (!stamps.every((stamp) => isAmong(taking.stamps, stamp))) return false;
   if (!(yield* isMoved(from, to, name))) return false;
   settle(taking, folder.first - 1, folder.endBelow);
-  for (const stamp of stamps) taking.noted.push(stamp);
+  for (const stamp of stamps) taking.newFingerprints.push(stamp);
   return true;
 }
 

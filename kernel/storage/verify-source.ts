@@ -140,7 +140,7 @@ function hasSameNames(verification: Verification, path: ByteString, listed: read
 
 function namesIn(tree: IndexBody, directory: KeptFolder | undefined): readonly string[] {
   if (directory === undefined) return [];
-  const names: string[] = [...directory.folders];
+  const names: string[] = [...directory.subdirectories];
   for (let entry = directory.entry + 1; entry < directory.end; entry++) names.push(ownNameOf(tree, entry));
   return names;
 }

@@ -14,13 +14,13 @@ import { sealBytes } from "./state.ts";
  * peers reconnect over TLS.
  */
 export function securityChanged(node: NodeState): void {
-  const { config, gossip, links, trust } = node;
+  const { config, gossip, connections: links, auth: trust } = node;
   if (config.security.mode === "closed")
-    for (const [conn, { proof }] of links.conns) if (proof === null) node.out.push({ kind: "close", conn });
+    for (const [conn, { proof }] of links.conns) if (proof === null) node.effects.push({ kind: "close", conn });
   endRevoked(node);
   trust.accepts = shortIds(config.security.keys);
   leaveRoom(gossip, sealBytes(config.security));
   if (config.security.mode !== "open") return;
-  for (const address of trust.doubted.keys()) problem(node, `key of ${address}`, null);
-  for (const known of [trust.runs, trust.challenges, trust.proved, trust.doubted]) known.clear();
+  for (const address of trust.rejected.keys()) problem(node, `key of ${address}`, null);
+  for (const known of [trust.replayWindows, trust.challenges, trust.authenticated, trust.rejected]) known.clear();
 }

@@ -29,7 +29,7 @@ export function questionFor(node: NodeState, proof: Proof, target: string): Ques
   const first: Address[] = [];
   const further: Address[] = [];
   // Prefer recently seen peers, and cover every directory once before adding redundant peers.
-  for (const { address, configs } of peersOf(node.gossip.view).toSorted((a, b) => b.heardAt - a.heardAt)) {
+  for (const { address, configs } of peersOf(node.gossip.view).toSorted((a, b) => b.lastSeenAt - a.lastSeenAt)) {
     const foreign = Array.from(configs, keyOf).filter((key) => !own.has(key));
     if (foreign.length > 0) (foreign.every((key) => met.has(key)) ? further : first).push(address);
     for (const key of foreign) met.add(key);

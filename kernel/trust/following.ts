@@ -30,7 +30,7 @@ const HEARD_AGAIN_MS = 1_000;
 export function mayTake(node: NodeState, from: Address, told: KeyedMode | null): boolean {
   if (node.config.security.follows !== true || told === "mixed") return true;
   const address = placeAt(node.gossip.view, from)?.address;
-  const mode = told ?? (address === undefined ? null : node.trust.modes.get(address)?.mode);
+  const mode = told ?? (address === undefined ? null : node.auth.modes.get(address)?.mode);
   if (mode === "closed") follow(node, address ?? from);
   else if (mode !== "mixed" && address !== undefined) askMode(node, address, HEARD_AGAIN_MS);
   return mode === "mixed";
@@ -40,7 +40,7 @@ export function mayTake(node: NodeState, from: Address, told: KeyedMode | null):
  * Like `mayTake`, for a connection from a server with a key. It is matched by host, because its source port is
  * arbitrary.
  */
-export function mayTakeNews({ config, trust, gossip }: NodeState, from: Address): boolean {
+export function mayTakeNews({ config, auth: trust, gossip }: NodeState, from: Address): boolean {
   if (config.security.follows !== true) return true;
   const host = from.slice(0, from.lastIndexOf(":") + 1);
   const there = [...gossip.view.listed.keys()].filter((address) => address.startsWith(host));
@@ -54,39 +54,39 @@ export function modeAnswered(node: NodeState, address: Address, body: Uint8Array
 function follow(node: NodeState, address: Address): void {
   if (node.config.security.follows !== true) return;
   trace(node, "closed_server_followed", { address });
-  node.out.push({ kind: "settle_mode", mode: "closed" });
+  node.effects.push({ kind: "settle_mode", mode: "closed" });
 }
 
 /**
  * Queries the peers' modes once per gossip round, because a closed server that does not list us sends us no datagrams.
  */
 export function lookForClosed(node: NodeState): void {
-  const { trust, gossip, config } = node;
+  const { auth: trust, gossip, config } = node;
   if (config.security.follows !== true) return;
-  const others = [...gossip.view.listed.values()].filter((each) => !each.isLeft && !isOwnPlace(node, each));
+  const others = [...gossip.view.listed.values()].filter((each) => !each.isDelisted && !isOwnPlace(node, each));
   const open = others.filter(({ address }) => trust.modes.get(address)?.mode !== "mixed");
   for (const { address } of open) {
     const told = trust.modes.get(address);
-    const isInPlain = told?.mode === "open" && node.now.mono - told.heardAt < config.limits.silentAfterMs;
+    const isInPlain = told?.mode === "open" && node.now.mono - told.seenAt < config.limits.silentAfterMs;
     if (!isInPlain) askMode(node, address, ASK_AGAIN_MS);
   }
-  if (trust.isListWhole && others.length > 0 && open.length === 0)
-    node.out.push({ kind: "settle_mode", mode: "mixed" });
+  if (trust.isPeerListResolved && others.length > 0 && open.length === 0)
+    node.effects.push({ kind: "settle_mode", mode: "mixed" });
 }
 
 /**
  * Ends the quiet period and emits `ready` once the peers have been queried or the time is up. Called after every step.
  */
 export function endQuiet(node: NodeState): void {
-  const { trust, gossip, config } = node;
-  if (trust.quiet === null || node.out.some(({ kind }) => kind === "settle_mode")) return;
+  const { auth: trust, gossip, config } = node;
+  if (trust.quiet === null || node.effects.some(({ kind }) => kind === "settle_mode")) return;
   trust.quiet.until ??= (node.now.mono + QUIET_MS) as MonoMs;
   if (config.security.follows === true && node.now.mono < trust.quiet.until) {
     for (const address of [...gossip.view.listed.keys()].toSorted(compareText))
       askMode(node, address, ASK_AGAIN_MS);
-    if (trust.modeAsks > 0 || !trust.isListWhole) return;
+    if (trust.modeQueriesInFlight > 0 || !trust.isPeerListResolved) return;
   }
   trust.quiet = null;
   roundSoon(gossip, node.now);
-  node.out.push({ kind: "ready" });
+  node.effects.push({ kind: "ready" });
 }

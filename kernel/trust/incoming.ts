@@ -30,7 +30,7 @@ export function packetOf(
   { from, bytes, seal }: Extract<Event, { kind: "datagram" }>,
 ): Uint8Array | null {
   const { mode } = node.config.security;
-  const { refused } = node.trust;
+  const { refused } = node.auth;
   if (seal === undefined) {
     if (mode === "open") return bytes;
     // Challenge a peer that offers encryption. It may have just restarted and lost its authentication state.
@@ -48,7 +48,7 @@ export function packetOf(
     ownDatagramHeard(node, from);
     return null;
   }
-  const run = runAt(node.trust, from, seal);
+  const run = runAt(node.auth, from, seal);
   const isKnown = run !== null || hasAnswered(node, from, seal, envelope);
   // Respond even to a stale challenge, because it may have been overtaken by the datagram that authenticated its
   // sender.
@@ -79,39 +79,39 @@ export function packetOf(
  * Returns true if the nonce is one of our own outstanding challenges. Responding would let another host reflect it back
  * to us.
  */
-function isOwn({ trust }: NodeState, ask: string): boolean {
-  for (const { number } of trust.challenges.values()) if (number === ask) return true;
+function isOwn({ auth: trust }: NodeState, ask: string): boolean {
+  for (const { nonce: number } of trust.challenges.values()) if (number === ask) return true;
   return false;
 }
 
-function hasAnswered({ trust }: NodeState, from: Address, seal: Seal, { answer }: Envelope): boolean {
-  if (answer === null || trust.challenges.get(from)?.number !== answer) return false;
+function hasAnswered({ auth: trust }: NodeState, from: Address, seal: Seal, { answer }: Envelope): boolean {
+  if (answer === null || trust.challenges.get(from)?.nonce !== answer) return false;
   trust.challenges.delete(from);
   return answeredFrom(trust, from, seal);
 }
 
 /** Returns the nonce with which to challenge an address, or null if challenges to it are being rate-limited. */
 function challenge(node: NodeState, from: Address): string | null {
-  const { challenges } = node.trust;
+  const { challenges } = node.auth;
   const before = challenges.get(from);
   if (before !== undefined && node.now.mono - before.sentAt < AGAIN_MS) return null;
   if (!mayCause(node, from)) return null;
   if (before !== undefined) {
     before.sentAt = node.now.mono;
-    return before.number;
+    return before.nonce;
   }
-  const number = [next(node.life.prng), next(node.life.prng)]
+  const number = [next(node.runtime.prng), next(node.runtime.prng)]
     .map((word) => word.toString(16).padStart(8, "0"))
     .join("");
-  challenges.set(from, { number, since: node.now.mono, sentAt: node.now.mono });
+  challenges.set(from, { nonce: number, since: node.now.mono, sentAt: node.now.mono });
   return number;
 }
 
 function reply(node: NodeState, to: Address, ask: string | null, answer: string | null): void {
   if (ask === null && (answer === null || !mayCause(node, to))) return;
-  const { accepts } = node.trust;
+  const { accepts } = node.auth;
   const mode = modeToTell(node.config.security);
-  node.out.push({ kind: "send_datagram", to, bytes: wrap({ ask, answer, mode, accepts }), sealed: true });
+  node.effects.push({ kind: "send_datagram", to, bytes: wrap({ ask, answer, mode, accepts }), sealed: true });
 }
 
 /**
@@ -119,7 +119,7 @@ function reply(node: NodeState, to: Address, ask: string | null, answer: string 
  */
 function mayCause(node: NodeState, from: Address): boolean {
   if (placeAt(node.gossip.view, from) !== null) return true;
-  if (node.trust.spare === 0) return false;
-  node.trust.spare -= 1;
+  if (node.auth.unlistedBudget === 0) return false;
+  node.auth.unlistedBudget -= 1;
   return true;
 }

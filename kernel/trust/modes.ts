@@ -32,36 +32,36 @@ export function modeHeard(node: NodeState, from: Address, mode: SecurityMode | n
   const address = placeAt(node.gossip.view, from)?.address;
   if (address === undefined) return;
   // Allow an immediate query to a newly seen server, which may have been down during the last one.
-  if (mode === null && !node.trust.modes.has(address)) node.trust.modeAskedAt.delete(address);
+  if (mode === null && !node.auth.modes.has(address)) node.auth.modeQueriedAt.delete(address);
   const told = toldAt(node, address);
   // If its datagrams stop carrying a mode, forget the old one, because a different release may be running there now.
-  if (mode !== null || told.isTelling) told.mode = mode;
-  told.isTelling = mode !== null;
+  if (mode !== null || told.isInDatagrams) told.mode = mode;
+  told.isInDatagrams = mode !== null;
 }
 
-function toldAt({ trust: { modes }, now }: NodeState, address: Address): ToldMode {
-  const told = modes.get(address) ?? { mode: null, isTelling: false, heardAt: now.mono, differsSince: null };
-  told.heardAt = now.mono;
+function toldAt({ auth: { modes }, now }: NodeState, address: Address): ToldMode {
+  const told = modes.get(address) ?? { mode: null, isInDatagrams: false, seenAt: now.mono, differsSince: null };
+  told.seenAt = now.mono;
   modes.set(address, told);
   return told;
 }
 
-/** Queries a server's mode, unless it was queried within `againMs` or too many queries are in flight. */
+/** Queries a server's mode, unless it was queried within `pollIntervalMs` or too many queries are in flight. */
 export function askMode(node: NodeState, address: Address, againMs: number): void {
-  const { trust } = node;
-  const askedAt = trust.modeAskedAt.get(address);
-  if (trust.modeAsks >= ASKS_MAX || (askedAt !== undefined && node.now.mono - askedAt < againMs)) return;
-  trust.modeAskedAt.set(address, node.now.mono);
-  trust.modeAsks += 1;
-  const op = operation(node.life.operations, { kind: "mode", address });
-  node.out.push({ kind: "http_get", op, address, path: "/status/", tls: true });
+  const { auth: trust } = node;
+  const askedAt = trust.modeQueriedAt.get(address);
+  if (trust.modeQueriesInFlight >= ASKS_MAX || (askedAt !== undefined && node.now.mono - askedAt < againMs)) return;
+  trust.modeQueriedAt.set(address, node.now.mono);
+  trust.modeQueriesInFlight += 1;
+  const op = operation(node.runtime.operations, { kind: "mode", address });
+  node.effects.push({ kind: "http_get", op, address, path: "/status/", tls: true });
 }
 
 /** Records and returns the mode on another server's status page. Returns null if the page reports none. */
 export function modeRead(node: NodeState, address: Address, body: Uint8Array | null): KeyedMode | null {
-  node.trust.modeAsks -= 1;
+  node.auth.modeQueriesInFlight -= 1;
   const { run, security } = pageOf(body) ?? {};
-  const mode = isPage(security) && run !== node.peers.run ? security["mode"] : null;
+  const mode = isPage(security) && run !== node.membership.incarnationId ? security["mode"] : null;
   if (mode !== "mixed" && mode !== "closed") return null;
   toldAt(node, address).mode = mode;
   return mode;
@@ -72,7 +72,7 @@ export function modeRead(node: NodeState, address: Address, body: Uint8Array | n
  * round.
  */
 export function lookAtModes(node: NodeState): void {
-  const { modes, modeAskedAt } = node.trust;
+  const { modes, modeQueriedAt: modeAskedAt } = node.auth;
   const { listed } = node.gossip.view;
   const own = node.config.security.mode;
   for (const address of modeAskedAt.keys()) if (!listed.has(address)) modeAskedAt.delete(address);
@@ -80,12 +80,12 @@ export function lookAtModes(node: NodeState): void {
   for (const [address, told] of modes) {
     const place = listed.get(address);
     // Forget a keyless peer unless we are in mixed mode: a closed server already reports it as a separate problem.
-    const isStale = node.now.mono - told.heardAt >= TOLD_MS || (told.mode === "open" && own !== "mixed");
-    if (place === undefined || place.isLeft || isStale) {
+    const isStale = node.now.mono - told.seenAt >= TOLD_MS || (told.mode === "open" && own !== "mixed");
+    if (place === undefined || place.isDelisted || isStale) {
       modes.delete(address);
       continue;
     }
-    if (!told.isTelling) askMode(node, address, told.mode === own ? TOLD_MS : ASK_AGAIN_MS);
+    if (!told.isInDatagrams) askMode(node, address, told.mode === own ? TOLD_MS : ASK_AGAIN_MS);
     if (told.mode === own) told.differsSince = null;
     if (told.mode === own || told.mode === null) continue;
     told.differsSince ??= node.now.wall;
@@ -94,7 +94,7 @@ export function lookAtModes(node: NodeState): void {
   problem(node, "modes", late.length === 0 ? null : wordsOf(node, late));
 }
 
-function wordsOf({ config, trust }: NodeState, late: readonly ListedAddress[]): string {
+function wordsOf({ config, auth: trust }: NodeState, late: readonly ListedAddress[]): string {
   const named = (mode: SecurityMode): string | null =>
     namesOf(late.filter(({ address }) => trust.modes.get(address)?.mode === mode));
   const [closed, mixed, open] = [named("closed"), named("mixed"), named("open")];

@@ -16,12 +16,12 @@ import { modeToTell } from "./state.ts";
  */
 export function protect(node: NodeState): void {
   if (node.config.security.mode === "open") return;
-  for (const [at, effect] of node.out.entries()) {
+  for (const [at, effect] of node.effects.entries()) {
     const changed = protectedEffect(node, effect);
     if (changed === effect) continue;
-    node.out[at] = changed;
+    node.effects[at] = changed;
     if (changed.kind === "send_datagram" && changed.sealed !== true && mayBeNewcomer(node, changed.to))
-      node.out.push(sealed(node, effect as Datagram));
+      node.effects.push(sealed(node, effect as Datagram));
   }
 }
 
@@ -31,12 +31,12 @@ type Datagram = Extract<Effect, { kind: "send_datagram" }>;
  * Returns true if `to` may be an authenticated server that sends from an unlisted address. Such a server accepts only
  * sealed datagrams, so the nonce by which we recognise it must also be sent sealed.
  */
-function mayBeNewcomer({ trust, gossip: { view } }: NodeState, to: Address): boolean {
-  return trust.hasNewcomer && view.listed.get(to)?.occupant === null;
+function mayBeNewcomer({ auth: trust, gossip: { view } }: NodeState, to: Address): boolean {
+  return trust.hasUnlistedSender && view.listed.get(to)?.currentPeer === null;
 }
 
-function sealed({ trust, config, gossip: { view } }: NodeState, effect: Datagram): Datagram {
-  const peer = view.listed.get(effect.to)?.occupant ?? null;
+function sealed({ auth: trust, config, gossip: { view } }: NodeState, effect: Datagram): Datagram {
+  const peer = view.listed.get(effect.to)?.currentPeer ?? null;
   const receiver = peer === null ? null : receiverOf(peer.machine);
   const mode = modeToTell(config.security);
   const bytes = wrap({ receiver, mode, accepts: trust.accepts, packet: effect.bytes });

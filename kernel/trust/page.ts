@@ -36,7 +36,7 @@ const ID_DIGITS = 8;
 /** Returns the `security` field of the status page. */
 export function securityPage(node: NodeState): SecurityPage {
   const { mode, keys, follows = false } = node.config.security;
-  const datagrams_refused = { ...node.trust.refused };
+  const datagrams_refused = { ...node.auth.refused };
   if (mode === "open") return { mode, follows, keys, servers: [], next_step: null, datagrams_refused };
   const servers = placesOf(node);
   return {
@@ -52,12 +52,12 @@ export function securityPage(node: NodeState): SecurityPage {
 /** Returns the listed servers other than this one, sorted by address. */
 function placesOf(node: NodeState): readonly ListedAddress[] {
   return [...node.gossip.view.listed.values()]
-    .filter((place) => !place.isLeft && !isOwnPlace(node, place))
+    .filter((place) => !place.isDelisted && !isOwnPlace(node, place))
     .toSorted((a, b) => compareText(a.address, b.address));
 }
 
-function serverOf({ trust, config }: NodeState, { address, name }: ListedAddress): ServerKeys {
-  const proved = trust.proved.get(address);
+function serverOf({ auth: trust, config }: NodeState, { address, name }: ListedAddress): ServerKeys {
+  const proved = trust.authenticated.get(address);
   const known = new Map(config.security.keys.map((key) => [shortId(key), key]));
   const ids = idsOf(proved?.accepts ?? "");
   return {
@@ -86,7 +86,7 @@ function idsOf(accepts: string): readonly string[] {
  * remains.
  */
 function nextStep(node: NodeState, servers: readonly ListedAddress[]): string | null {
-  const { trust } = node;
+  const { auth: trust } = node;
   const { mode, keys } = node.config.security;
   const [first, second] = keys.map(shortId);
   const without = (has: (place: ListedAddress) => boolean): string | null =>
@@ -94,27 +94,27 @@ function nextStep(node: NodeState, servers: readonly ListedAddress[]): string | 
   const gone = without(({ address }) => !hasGoneBack(node, address));
   if (gone !== null && mode === "mixed")
     return `these servers have stopped using the cluster key and are ignored: ${gone}; give them cluster.key or, if you downgraded them, reload all other servers (SIGHUP)`;
-  const foreign = without(({ address }) => trust.doubted.get(address)?.why !== "unopened");
+  const foreign = without(({ address }) => trust.rejected.get(address)?.why !== "unopened");
   if (foreign !== null)
     return `these servers use a cluster key that this server does not have: ${foreign}; give all servers the same cluster.key`;
   const left = without(({ address }) => !hasRemovedKey(node, address));
   if (left !== null)
     return `these servers were last seen with a cluster key that this server has removed: ${left}; give them this server's cluster.key, or remove them from peers.txt`;
-  const unproved = without(({ address }) => trust.proved.has(address));
+  const unproved = without(({ address }) => trust.authenticated.has(address));
   if (unproved !== null) return `wait until these servers have authenticated with a cluster key: ${unproved}`;
   if (second !== undefined) {
     for (const [at, key] of keys.entries()) {
       const lacking = without(({ address }) =>
-        idsOf(trust.proved.get(address)?.accepts ?? "").includes(shortId(key)),
+        idsOf(trust.authenticated.get(address)?.accepts ?? "").includes(shortId(key)),
       );
       const which = ["the first key", "the second key"][at] ?? `the key ${key}`;
       if (lacking !== null) return `add ${which} to cluster.key on these servers: ${lacking}`;
     }
-    const others = without(({ address }) => trust.proved.get(address)?.uses === keys[0]);
+    const others = without(({ address }) => trust.authenticated.get(address)?.uses === keys[0]);
     if (others !== null) return `put the same key first in cluster.key on these servers: ${others}`;
     return "all servers have both keys and use the first one: if it is the old key, put the new one first everywhere; if it is the new key, remove the old one";
   }
-  const more = without(({ address }) => trust.proved.get(address)?.accepts === first);
+  const more = without(({ address }) => trust.authenticated.get(address)?.accepts === first);
   if (more !== null)
     return `these servers accept additional keys: ${more}; give all servers the same cluster.key`;
   if (mode === "mixed") return "every listed server uses TLS: set mode: closed";
@@ -124,7 +124,7 @@ function nextStep(node: NodeState, servers: readonly ListedAddress[]): string | 
     : `these servers still accept unencrypted traffic: ${mixed}; set mode: closed on them`;
 }
 
-function hasRemovedKey({ trust, config }: NodeState, address: Address): boolean {
-  const proved = trust.proved.get(address);
+function hasRemovedKey({ auth: trust, config }: NodeState, address: Address): boolean {
+  const proved = trust.authenticated.get(address);
   return proved !== undefined && !config.security.keys.includes(proved.uses);
 }

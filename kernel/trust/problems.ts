@@ -23,15 +23,15 @@ const CHALLENGE_MS = 60_000;
 export function doubt(node: NodeState, from: Address, why: Doubted["why"]): void {
   const place = placeAt(node.gossip.view, from);
   if (place === null) return;
-  const before = node.trust.doubted.get(place.address);
+  const before = node.auth.rejected.get(place.address);
   if (before === undefined)
-    node.trust.doubted.set(place.address, { since: node.now.mono, at: node.now.mono, why });
+    node.auth.rejected.set(place.address, { since: node.now.mono, at: node.now.mono, why });
   else Object.assign(before, { at: node.now.mono, why });
 }
 
 /** Handles a sealed datagram that none of our cluster keys can open. */
 export function unopenedHeard(node: NodeState, from: Address): void {
-  node.trust.refused.unopened += 1;
+  node.auth.refused.unopened += 1;
   doubt(node, from, "unopened");
 }
 
@@ -41,7 +41,7 @@ export function unopenedHeard(node: NodeState, from: Address): void {
 export function trusted(node: NodeState, from: Address, seal: Seal, accepts: string): void {
   const address = placeAt(node.gossip.view, from)?.address;
   if (address === undefined) return;
-  const { proved, doubted } = node.trust;
+  const { authenticated: proved, rejected: doubted } = node.auth;
   const before = proved.get(address);
   if (before === undefined) proved.set(address, { uses: seal.key, accepts, heardAt: node.now.mono });
   else Object.assign(before, { uses: seal.key, accepts, heardAt: node.now.mono });
@@ -50,21 +50,21 @@ export function trusted(node: NodeState, from: Address, seal: Seal, accepts: str
 
 /** Expires challenges and authentication records, and updates the key problems. Called once per gossip round. */
 export function lookAtTrust(node: NodeState): void {
-  const { trust, gossip, config } = node;
-  trust.spare = SPARE;
+  const { auth: trust, gossip, config } = node;
+  trust.unlistedBudget = SPARE;
   for (const [address, { since }] of trust.challenges) {
     if (node.now.mono - since < CHALLENGE_MS) break;
     trust.challenges.delete(address);
   }
-  for (const address of trust.proved.keys())
-    if (!gossip.view.listed.has(address)) trust.proved.delete(address);
+  for (const address of trust.authenticated.keys())
+    if (!gossip.view.listed.has(address)) trust.authenticated.delete(address);
   const isMixed = config.security.mode === "mixed";
-  trust.hasNewcomer = isMixed && [...trust.runs.keys()].some((from) => placeAt(gossip.view, from) === null);
+  trust.hasUnlistedSender = isMixed && [...trust.replayWindows.keys()].some((from) => placeAt(gossip.view, from) === null);
   const isRecent = (at: MonoMs): boolean => node.now.mono - at < config.limits.silentAfterMs;
-  for (const [address, doubted] of trust.doubted) {
+  for (const [address, doubted] of trust.rejected) {
     const isOver = !isRecent(doubted.at) || !gossip.view.listed.has(address);
-    if (isOver) trust.doubted.delete(address);
-    const heardAt = trust.proved.get(address)?.heardAt;
+    if (isOver) trust.rejected.delete(address);
+    const heardAt = trust.authenticated.get(address)?.heardAt;
     const isProblem =
       !isOver &&
       node.now.mono - doubted.since >= PATIENCE_MS &&
@@ -76,10 +76,10 @@ export function lookAtTrust(node: NodeState): void {
 /**
  * Returns true if a server that had authenticated now sends plaintext, because it was downgraded or has lost its key.
  */
-export function hasGoneBack({ trust, life }: NodeState, address: Address): boolean {
-  const doubted = trust.doubted.get(address);
+export function hasGoneBack({ auth: trust, runtime: life }: NodeState, address: Address): boolean {
+  const doubted = trust.rejected.get(address);
   return (
-    trust.proved.has(address) && doubted?.why === "plain" && life.clock.mono - doubted.since >= PATIENCE_MS
+    trust.authenticated.has(address) && doubted?.why === "plain" && life.clock.mono - doubted.since >= PATIENCE_MS
   );
 }
 
@@ -88,7 +88,7 @@ export function hasGoneBack({ trust, life }: NodeState, address: Address): boole
  * arrives.
  */
 export function forgetProofs(node: NodeState): void {
-  const { proved, doubted } = node.trust;
+  const { authenticated: proved, rejected: doubted } = node.auth;
   for (const address of doubted.keys()) problem(node, aboutKey(address), null);
   proved.clear();
   doubted.clear();
@@ -98,7 +98,7 @@ function aboutKey(address: Address): About {
   return `key of ${address}`;
 }
 
-function wordsOf({ config, gossip, trust }: NodeState, address: Address, { why }: Doubted): string {
+function wordsOf({ config, gossip, auth: trust }: NodeState, address: Address, { why }: Doubted): string {
   const name = gossip.view.listed.get(address)?.name ?? address;
   const server = address.startsWith(name) ? address : `${name} (${address})`;
   if (config.security.mode === "open")
@@ -107,7 +107,7 @@ function wordsOf({ config, gossip, trust }: NodeState, address: Address, { why }
     return `${server} uses a cluster key that this server does not have: give both servers the same cluster.key`;
   const whatToDo =
     "copy cluster.key from this server, and check that the peer is not running with --mode open";
-  if (!trust.proved.has(address))
+  if (!trust.authenticated.has(address))
     return `${server} sends datagrams without a cluster key, which a closed server ignores: ${whatToDo}`;
   const what = `${server} has stopped using the cluster key, so this server ignores it and nothing is replicated between the two`;
   const older =

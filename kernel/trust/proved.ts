@@ -12,6 +12,6 @@ export function speaksTls(node: NodeState, address: Address): boolean {
   return mode === "closed" || (mode === "mixed" && hasProved(node, address));
 }
 
-export function hasProved({ trust, gossip: { view } }: NodeState, address: Address): boolean {
-  return trust.proved.has(placeAt(view, address)?.address ?? address);
+export function hasProved({ auth: trust, gossip: { view } }: NodeState, address: Address): boolean {
+  return trust.authenticated.has(placeAt(view, address)?.address ?? address);
 }

@@ -42,7 +42,7 @@ export function mayUploadTo(node: NodeState, proof: Proof | null, path: VPath): 
  * Returns true if a path may be revealed on this connection. Any user can name an image that is stored at that path.
  */
 export function mayHearOf(node: NodeState, conn: ConnId, path: VPath): boolean {
-  const proof = proofOf(node.links, conn);
+  const proof = proofOf(node.connections, conn);
   return mayUploadTo(node, proof, path) || mayRead(node, proof, path);
 }
 
@@ -119,7 +119,7 @@ function uploadersOf(node: NodeState, { uploadKeys }: DirectoryConfig): readonly
 }
 
 function mastersOf(node: NodeState): readonly PublicKey[] {
-  return [...node.trust.keys.master, ...keysNow(node, [MASTER])];
+  return [...node.auth.keys.master, ...keysNow(node, [MASTER])];
 }
 const MASTER = null; // the `name` of an expiring key that applies to all directories
 
@@ -131,7 +131,7 @@ function readersOf(node: NodeState, directory: DirectoryConfig): readonly Public
 
 /** Returns the keys in the named key files, excluding those that have expired or been retired. */
 function keysNow(
-  { trust: { keys }, life }: NodeState,
+  { auth: { keys }, runtime: life }: NodeState,
   names: readonly (string | null)[],
 ): readonly PublicKey[] {
   const lasting = names.flatMap((name) => (name === MASTER ? undefined : keys.named.get(name)) ?? []);

@@ -19,8 +19,8 @@ export function mayStay(node: NodeState, side: ConnSide, proof: Proof | null): b
  * configuration.
  */
 export function endRevoked(node: NodeState): void {
-  for (const [conn, { side, proof }] of node.links.conns)
-    if (proof !== null && !mayStay(node, side, proof)) node.out.push({ kind: "close", conn });
+  for (const [conn, { side, proof }] of node.connections.conns)
+    if (proof !== null && !mayStay(node, side, proof)) node.effects.push({ kind: "close", conn });
 }
 
 /**
@@ -29,6 +29,6 @@ export function endRevoked(node: NodeState): void {
  * @param before the time of the previous round
  */
 export function endExpired(node: NodeState, before: Now): void {
-  const { wall } = node.life.clock;
-  if (node.trust.keys.ending.some(({ until }) => before.wall <= until && until < wall)) endRevoked(node);
+  const { wall } = node.runtime.clock;
+  if (node.auth.keys.ending.some(({ until }) => before.wall <= until && until < wall)) endRevoked(node);
 }

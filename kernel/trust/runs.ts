@@ -17,7 +17,7 @@ const RUNS_MAX = 20_000;
 /**
  * Returns the replay window of the sending process, or null if it has not responded to a challenge from this address.
  */
-export function runAt({ runs }: TrustState, from: Address, { run: name }: Seal): Run | null {
+export function runAt({ replayWindows: runs }: TrustState, from: Address, { run: name }: Seal): Run | null {
   const run = runs.get(from);
   return run?.name === name ? run : null;
 }
@@ -38,7 +38,7 @@ export function isNew(run: Run, count: number): boolean {
  *
  * @returns false if this response has already arrived from another address of the same server
  */
-export function answeredFrom({ runs }: TrustState, from: Address, { run: name, count }: Seal): boolean {
+export function answeredFrom({ replayWindows: runs }: TrustState, from: Address, { run: name, count }: Seal): boolean {
   const known = [...runs.values()].find((run) => run.name === name);
   if (known !== undefined && !isNew(known, count)) return false;
   setNewest(runs, from, known ?? { name, floor: count, counts: [] }, RUNS_MAX);

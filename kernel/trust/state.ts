@@ -18,29 +18,29 @@ export type TrustState = {
   /** The short IDs of this server's cluster keys, which every sealed datagram that it sends carries. */
   accepts: string;
   /** For each address, the replay window of the process that last responded to a challenge from there. */
-  readonly runs: Map<Address, Run>;
+  readonly replayWindows: Map<Address, Run>;
   /** True if, in mixed mode, a server has authenticated from an address that is not in the peer list. */
-  hasNewcomer: boolean;
+  hasUnlistedSender: boolean;
   /** The outstanding challenges, keyed by the address to which they were sent, oldest first. */
   readonly challenges: Map<Address, Challenge>;
   /** The servers that have authenticated with a cluster key, keyed by their listed address. */
-  readonly proved: Map<Address, Proved>;
+  readonly authenticated: Map<Address, Proved>;
   /** The servers whose datagrams we are rejecting, keyed by their listed address. */
-  readonly doubted: Map<Address, Doubted>;
+  readonly rejected: Map<Address, Doubted>;
   /** The security mode that each server has reported, keyed by its listed address. */
   readonly modes: Map<Address, ToldMode>;
   /** When each listed server was last queried for its security mode. */
-  readonly modeAskedAt: Map<Address, MonoMs>;
+  readonly modeQueriedAt: Map<Address, MonoMs>;
   /** The number of mode queries in flight. */
-  modeAsks: number;
+  modeQueriesInFlight: number;
   /** True if every name in the peer list has resolved to an address. */
-  isListWhole: boolean;
+  isPeerListResolved: boolean;
   /**
    * Set while a new server must send no plaintext. `until` is the end of that period, which starts after the disk scan.
    */
   quiet: { until: MonoMs | null } | null;
   /** The number of responses that we may still send to unlisted addresses in this gossip round. */
-  spare: number;
+  unlistedBudget: number;
   readonly refused: {
     plain: number;
     unproved: number;
@@ -56,7 +56,7 @@ export type TrustState = {
  */
 export type Run = { readonly name: string; floor: number; readonly counts: number[] };
 
-export type Challenge = { readonly number: string; readonly since: MonoMs; sentAt: MonoMs };
+export type Challenge = { readonly nonce: string; readonly since: MonoMs; sentAt: MonoMs };
 
 export type Proved = {
   /** The cluster key with which the peer sealed its last datagram. */
@@ -70,8 +70,8 @@ export type ToldMode = {
   /** The peer's mode, or null if its datagrams do not carry it and its status page has not arrived yet. */
   mode: SecurityMode | null;
   /** True if the peer's datagrams carry its mode. Older releases report it only on their status page. */
-  isTelling: boolean;
-  heardAt: MonoMs;
+  isInDatagrams: boolean;
+  seenAt: MonoMs;
   /** Since when the peer's mode has differed from ours. */
   differsSince: UnixMs | null;
 };
@@ -94,17 +94,17 @@ export function createTrust({ keys, follows }: Security): TrustState {
   return {
     keys: { master: [], named: new Map(), ending: [] },
     accepts: shortIds(keys),
-    runs: new Map(),
-    hasNewcomer: false,
+    replayWindows: new Map(),
+    hasUnlistedSender: false,
     challenges: new Map(),
-    proved: new Map(),
-    doubted: new Map(),
+    authenticated: new Map(),
+    rejected: new Map(),
     modes: new Map(),
-    modeAskedAt: new Map(),
-    modeAsks: 0,
-    isListWhole: false,
+    modeQueriedAt: new Map(),
+    modeQueriesInFlight: 0,
+    isPeerListResolved: false,
     quiet: follows === true ? { until: null } : null,
-    spare: SPARE,
+    unlistedBudget: SPARE,
     refused: { plain: 0, unproved: 0, repeated: 0, misdirected: 0, unopened: 0 },
   };
 }
@@ -115,7 +115,7 @@ export function putKeys(trust: TrustState, keys: KeyRing): void {
 }
 
 export function listResolved(trust: TrustState, isWhole: boolean): void {
-  trust.isListWhole = isWhole;
+  trust.isPeerListResolved = isWhole;
 }
 
 /** Returns the mode to announce in sealed datagrams, or null in open mode. */

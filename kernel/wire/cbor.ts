@@ -107,7 +107,7 @@ export function decodeCbor(
   try {
     // Decode a fresh view, because cbor-x adds a property to the array that it is given.
     const item = bytes.subarray(0, guarded.value.end);
-    value = codec.decode(guarded.value.openStrings ? closeStrings(item) : item);
+    value = codec.decode(guarded.value.hasIndefiniteStrings ? closeStrings(item) : item);
   } catch (error) {
     return refused("cbor_malformed", error instanceof Error ? error.message : "");
   }

@@ -35,7 +35,7 @@ export type Guarded = {
   /** Total number of entries in all maps. Comparing it with the decoded value reveals duplicate keys. */
   readonly mapEntries: number;
   /** True if the input has indefinite-length strings, which cbor-x cannot decode. */
-  readonly openStrings: boolean;
+  readonly hasIndefiniteStrings: boolean;
 };
 
 /** Validates CBOR and returns the first error found. Runs in linear time and does not allocate. */
@@ -44,12 +44,12 @@ export function guardCbor(
   trailing: "refuse" | "ignore",
   itemsMax: number,
 ): Result<Guarded, CborRefusal> {
-  const walk: Walk = { bytes, at: 0, itemsLeft: itemsMax, mapEntries: 0, openStrings: false };
+  const walk: Walk = { bytes, at: 0, itemsLeft: itemsMax, mapEntries: 0, hasIndefiniteStrings: false };
   const trouble = skipItem(walk, CBOR_DEPTH_MAX);
   if (trouble !== null) return refused(trouble, `at byte ${walk.at}`);
   if (walk.at !== bytes.length && trailing === "refuse")
     return refused("cbor_trailing", `at byte ${walk.at}`);
-  return accepted({ end: walk.at, mapEntries: walk.mapEntries, openStrings: walk.openStrings });
+  return accepted({ end: walk.at, mapEntries: walk.mapEntries, hasIndefiniteStrings: walk.hasIndefiniteStrings });
 }
 
 type Walk = {
@@ -57,7 +57,7 @@ type Walk = {
   at: number;
   itemsLeft: number;
   mapEntries: number;
-  openStrings: boolean;
+  hasIndefiniteStrings: boolean;
 };
 
 /** Validates and skips one item. `depth` limits the recursion, whatever the input. */
@@ -109,7 +109,7 @@ function skipItem(walk: Walk, depth: number): CborRefusal | null {
 function skipIndefinite(walk: Walk, major: number, depth: number): CborRefusal | null {
   walk.at += 1;
   const string = major === MAJOR_BYTES || major === MAJOR_TEXT;
-  walk.openStrings ||= string;
+  walk.hasIndefiniteStrings ||= string;
   for (let count = 0; ; count++) {
     const head = walk.bytes[walk.at];
     if (head === undefined) return "cbor_truncated";

@@ -36,9 +36,9 @@ const TAIL_BYTES_MAX = 1_400;
 const familiar = new Map<
   number,
   {
-    readonly members: number;
+    readonly mapHeader: number;
     readonly tail: Uint8Array;
-    readonly said: Pick<Packet, "message" | "features" | "zone">;
+    readonly content: Pick<Packet, "message" | "features" | "zone">;
   }
 >();
 
@@ -57,14 +57,14 @@ export function readPacket(
   const sum = sumFrom(bytes, from);
   const known = familiar.get(sum);
   if (
-    known?.members === bytes[0] &&
+    known?.mapHeader === bytes[0] &&
     known?.tail.length === bytes.length - from &&
     isAt(known.tail, bytes, from)
   )
     return accepted({
       machine: hexAt(bytes, MACHINE_AT, MACHINE_BYTES, machine) as MachineId,
       yourConfig: bytes[VALUE_AT] === NULL ? null : (hexAt(bytes, DIGEST_AT, DIGEST_BYTES, config) as Digest),
-      ...known.said,
+      ...known.content,
     });
   const decoded = decodePacket(bytes);
   if (!decoded.ok) return decoded;
@@ -76,7 +76,7 @@ export function readPacket(
   const members = MAP_OF_3 + Object.keys(offered).length;
   if (bytes[0] !== members) return decoded; // do not cache a packet with extra fields, which are meant only for us
   dropOldest(familiar, FAMILIAR_MAX - 1); // make space for the new entry
-  familiar.set(sum, { members, tail: bytes.slice(from), said: { message, ...offered } });
+  familiar.set(sum, { mapHeader: members, tail: bytes.slice(from), content: { message, ...offered } });
   return decoded;
 }
 

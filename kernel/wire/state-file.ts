@@ -29,7 +29,7 @@ export type StateFile = {
   /**
    * The unvalidated fields of a pending upload. Null for a committed version, and in files written by ciruela 0.6.12.
    */
-  readonly promise: PromiseMembers | null;
+  readonly pending: PromiseMembers | null;
   /**
    * The path that the file was written for, to detect a misplaced copy without a key. Null in files of ciruela 0.6.12.
    */
@@ -76,7 +76,7 @@ export function decodeStateFile(bytes: Uint8Array): Result<StateFile, "state_inv
   // The checksum excludes `first` and `canary`, so that releases that do not know them can still verify the file.
   const first = readSigning(members?.get("first"));
   const canary = readPlan(members?.get("canary")) ?? null;
-  return accepted({ state: first === null ? state : { ...state, first }, promise, path, canary });
+  return accepted({ state: first === null ? state : { ...state, first }, pending: promise, path, canary });
 }
 
 function cborOfSigning({ timestamp, signatures }: Signing): Cbor {

@@ -13,7 +13,7 @@ import { type Moment, printMoment } from "../digest/trace.ts";
 export const SHUFFLE = 1;
 
 type Step = { readonly moment: Moment; readonly hash: number; readonly state: number };
-type Parting = { readonly at: number; readonly moment: Moment; readonly knows: unknown };
+type Parting = { readonly at: number; readonly moment: Moment; readonly machineState: unknown };
 
 /**
  * Runs the script twice, and compares each event, its effects and the resulting state. The second run creates and lists
@@ -67,7 +67,7 @@ function partingFrom(first: readonly Step[], script: Script, cast: Cast, crypto:
         const at = steps++;
         const other = first[at];
         if (parting !== null || (other !== undefined && other.hash === hash && other.state === state)) return;
-        parting = { at, moment, knows: known === null ? null : stateCopy(known) };
+        parting = { at, moment, machineState: known === null ? null : stateCopy(known) };
       },
     },
   });
@@ -75,7 +75,7 @@ function partingFrom(first: readonly Step[], script: Script, cast: Cast, crypto:
 }
 
 /** Repeats the first run to capture its state at the divergence, and returns the name of the field that differs. */
-function fieldOfState({ at, knows }: Parting, script: Script, cast: Cast, crypto: Crypto): string {
+function fieldOfState({ at, machineState: knows }: Parting, script: Script, cast: Cast, crypto: Crypto): string {
   let steps = 0;
   let field = "earlier state that no event shows";
   let known: Known | null = null;

@@ -25,25 +25,25 @@ export type Read<Value> = (option: string, text: string) => Value;
 
 export type Option<Value> = {
   /** Placeholder for the value in the help text, or null for a flag that takes no value. */
-  readonly shown: string | null;
+  readonly placeholder: string | null;
   readonly about: string;
-  readonly isNeeded?: true;
+  readonly isRequired?: true;
   /** @param text the option's value, or undefined if the option was not given */
   readonly read: (option: string, text: string | undefined) => Value;
 };
 
 export function flag(about: string): Option<boolean> {
-  return { shown: null, about, read: (_, text) => text !== undefined };
+  return { placeholder: null, about, read: (_, text) => text !== undefined };
 }
 
 export function optional<Value>(shown: string, read: Read<Value>, about: string): Option<Value | null> {
-  return { shown, about, read: (option, text) => (text === undefined ? null : read(option, text)) };
+  return { placeholder: shown, about, read: (option, text) => (text === undefined ? null : read(option, text)) };
 }
 
 /** Declares an option with a default value, which is also displayed in the help text. */
 export function usually<Value>(shown: string, read: Read<Value>, about: string): Option<Value> {
   return {
-    shown,
+    placeholder: shown,
     about: `${about} (default: ${shown})`,
     read: (option, text) => read(option, text ?? shown),
   };
@@ -53,7 +53,7 @@ export function needed<Value>(shown: string, read: Read<Value>, about: string): 
   const refuse = (option: string): never => {
     throw new Usage(`${option} ${shown} is required: ${about}`);
   };
-  return { shown, about, isNeeded: true, read: (option, text) => read(option, text ?? refuse(option)) };
+  return { placeholder: shown, about, isRequired: true, read: (option, text) => read(option, text ?? refuse(option)) };
 }
 
 type Options = Readonly<Record<`--${string}`, Option<unknown>>>;
@@ -119,8 +119,8 @@ function valuesOf(
   for (let at = 0; at < line.length; at++) {
     const word = line[at] ?? "";
     const [option = "", ...joined] = word.split("=");
-    if (known.get(word)?.shown === null) given.set(word, "");
-    else if (known.get(option)?.shown != null) {
+    if (known.get(word)?.placeholder === null) given.set(word, "");
+    else if (known.get(option)?.placeholder != null) {
       if (given.has(option)) throw new Usage(`${option} is given twice`);
       const value = joined.length > 0 ? joined.join("=") : line[++at];
       if (value === undefined || value === "") throw new Usage(`${option} needs a value`);
@@ -140,13 +140,13 @@ function valuesOf(
 function usageOf({ about, examples = [], words, options }: Spec<Options>, name: string): string {
   const all = Object.entries(options).map(([option, each]) => ({
     ...each,
-    written: each.shown === null ? option : `${option} ${each.shown}`,
+    written: each.placeholder === null ? option : `${option} ${each.placeholder}`,
   }));
   const invocation = `npm run sim -- ${name}`;
   const synopsis = [
     invocation,
     ...(words === undefined ? [] : [words[0]]),
-    ...all.filter(({ isNeeded }) => isNeeded === true).map(({ written }) => written),
+    ...all.filter(({ isRequired: isNeeded }) => isNeeded === true).map(({ written }) => written),
     ...(all.length === 0 ? [] : ["[OPTIONS]"]),
   ];
   const width = Math.max(...all.map(({ written }) => written.length));

@@ -56,7 +56,7 @@ status is 1 if the current code fails, and 2 if it behaves differently from the 
     const [of, name] = [work.of(0), work.nameOf(0)];
     const finding = await findingOf(asked, { of, twice: true });
     const code = codeOf(finding);
-    say(describeTrouble(name, finding, { ...asked, what: work.wordsOf(0) }));
+    say(describeTrouble(name, finding, { ...asked, what: work.argumentsOf(0) }));
     if (code === null) for (const line of finding.idle) say(`had no effect: ${line}`);
     const [, expected] = /^\/\/ fails: (\w+)/m.exec("script" in of ? of.script : "") ?? [];
     if (expected !== undefined) {

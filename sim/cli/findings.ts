@@ -138,8 +138,8 @@ async function poolOf(
     const pool = createPool(whole, [branches === true ? COUNTED.branches : COUNTED.functions]);
     const finish = async (): Promise<void> => {
       const counts = createReached(whole.text, whole.map);
-      for (const covered of await pool.covered()) counts.add(covered);
-      reached(counts.reach());
+      for (const covered of await pool.collectCoverage()) counts.add(covered);
+      reached(counts.result());
     };
     return { pool, finish, end: () => pool.end() };
   }
@@ -157,6 +157,6 @@ async function poolOf(
   const pool = pools.get(key) ?? pack(WORKER, fixed, { switches }).then(createPool);
   pools.delete(key);
   pools.set(key, pool);
-  for (const old of [...pools.values()].slice(0, -WARM_MAX)) (await old).rest();
+  for (const old of [...pools.values()].slice(0, -WARM_MAX)) (await old).killIdleWorkers();
   return { pool: await pool, versions };
 }

@@ -100,7 +100,7 @@ rate, and lists the marks, faults, phases and kernel functions that the search d
     const firstFailedAt = findings.findIndex(({ trouble }) => trouble !== null);
     const firstFailure = findings[firstFailedAt];
     if (firstFailure === undefined || json) return exitOf(firstFailure);
-    const repeatOf = (at: number): Repeat => ({ ...asked, what: work.wordsOf(at) });
+    const repeatOf = (at: number): Repeat => ({ ...asked, what: work.argumentsOf(at) });
     const report = keepGoing
       ? describeFailureGroups(groupFailures(results), (run) => shrinkCommand(repeatOf(results.indexOf(run))))
       : describeTrouble(work.nameOf(firstFailedAt), firstFailure, repeatOf(firstFailedAt));

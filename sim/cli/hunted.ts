@@ -23,7 +23,7 @@ export type Hunted = Work & {
 /** CPU seconds spent on new seeds and on regression scripts (`kept`). */
 export type Shares = { readonly seeds: number; readonly kept: number };
 type Kept = { readonly file: string; readonly script: Script };
-type Runs = Pick<Work, "of" | "nameOf" | "wordsOf">;
+type Runs = Pick<Work, "of" | "nameOf" | "argumentsOf">;
 
 /** The directory of regression scripts, each of which reproduces a fixed bug. */
 export const KEPT = new URL("../../test/sim/scripts/", import.meta.url);
@@ -53,7 +53,7 @@ export async function keptAndSeeds(seeds: Seeds, part: Shard | null): Promise<Hu
   const kept: Runs = {
     of: (at) => ({ script: printScript(runAt(at).script) }),
     nameOf: (at) => `${runAt(at).file}, seed ${runAt(at).script.seed}`,
-    wordsOf: (at) => `--script ${shellWord(runAt(at).file)} --seed ${runAt(at).script.seed}`,
+    argumentsOf: (at) => `--script ${shellWord(runAt(at).file)} --seed ${runAt(at).script.seed}`,
   };
   return inTurns(planned, all.length === 0 ? null : kept);
 }
@@ -84,7 +84,7 @@ function inTurns(planned: Work, kept: Runs | null): Hunted {
     count: planned.count,
     of: (at) => turnAt(at).runs.of(turnAt(at).at),
     nameOf: (at) => turnAt(at).runs.nameOf(turnAt(at).at),
-    wordsOf: (at) => turnAt(at).runs.wordsOf(turnAt(at).at),
+    argumentsOf: (at) => turnAt(at).runs.argumentsOf(turnAt(at).at),
     isKept,
     spent(seconds, at) {
       shares[isKept(at) ? "kept" : "seeds"] += seconds;

@@ -12,9 +12,9 @@ export type Pool = {
   /** Runs the task on an idle worker, or starts a new one. Rejects if the worker fails. */
   run(task: Task): Promise<Extract<Answer, { readonly ok: true }>>;
   /** Collects the code coverage of every worker. All workers must be idle. */
-  covered(): Promise<readonly Covered[]>;
+  collectCoverage(): Promise<readonly Covered[]>;
   /** Kills the idle workers. */
-  rest(): void;
+  killIdleWorkers(): void;
   /** Kills all workers and deletes the bundle. */
   end(): void;
 };
@@ -42,8 +42,8 @@ export function createPool(
       if (answer.isMistake === true) throw new Usage(`invalid --cast file: ${answer.error}`);
       throw new Error(`the simulator failed: ${answer.error}`);
     },
-    covered: () => Promise.all(free.map(async (child) => (await ask(child, COVERAGE)) as Covered)),
-    rest() {
+    collectCoverage: () => Promise.all(free.map(async (child) => (await ask(child, COVERAGE)) as Covered)),
+    killIdleWorkers() {
       for (const child of free.splice(0)) child.kill();
     },
     end() {

@@ -18,7 +18,7 @@ export type Reach = {
   readonly neverTaken: readonly Branch[];
 };
 
-export type Reached = { add(covered: Covered): void; reach(): Reach };
+export type Reached = { add(covered: Covered): void; result(): Reach };
 
 type Span = { readonly name: string; readonly start: number; readonly end: number };
 
@@ -55,7 +55,7 @@ export function createReached(text: string, map: string): Reached {
       }
       for (let at = 0; at < ran.length; at++) if (own[at] === 1) ran[at] = 1;
     },
-    reach() {
+    result() {
       const entered: Place[] = [];
       const neverEntered: Place[] = [];
       const neverTaken: Branch[] = [];

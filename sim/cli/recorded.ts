@@ -23,10 +23,10 @@ const LOOK = new URL("../recorded/look.ts", import.meta.url);
 
 export type Recorded = {
   /** The JSON header of the recording, which describes the server's version and why the recording was written. */
-  readonly about: Readonly<Record<string, unknown>>;
+  readonly header: Readonly<Record<string, unknown>>;
   readonly parts: readonly Uint8Array[];
   /** True if the file is truncated, for example because the server exited while writing it. */
-  readonly isCut: boolean;
+  readonly isTruncated: boolean;
 };
 
 /** Returns true if the file starts with the magic string of a recording. */
@@ -56,20 +56,20 @@ export function parseRecording(bytes: Buffer): Recorded {
       `the recording has format ${number}, but this version reads format ${FORMAT}: use the version that wrote it`,
     );
   const second = lineAt(bytes, format.length + 1);
-  let about: Recorded["about"];
+  let about: Recorded["header"];
   try {
-    about = JSON.parse(second) as Recorded["about"];
+    about = JSON.parse(second) as Recorded["header"];
   } catch {
     throw damagedAt(format.length + 1);
   }
   const parts: Uint8Array[] = [];
   let at = format.length + second.length + 2;
   for (;;) {
-    if (at + PART_HEAD_BYTES > bytes.length) return { about, parts, isCut: true };
+    if (at + PART_HEAD_BYTES > bytes.length) return { header: about, parts, isTruncated: true };
     const length = bytes.readUInt32LE(at);
-    if (length === 0) return { about, parts, isCut: false };
+    if (length === 0) return { header: about, parts, isTruncated: false };
     const begin = at + PART_HEAD_BYTES;
-    if (begin + length > bytes.length) return { about, parts, isCut: true };
+    if (begin + length > bytes.length) return { header: about, parts, isTruncated: true };
     const part = bytes.subarray(begin, begin + length);
     if (crc32(part) !== bytes.readUInt32LE(at + 4)) throw damagedAt(at);
     parts.push(part);
@@ -101,8 +101,8 @@ function ownVersion(): string {
 export async function keepRecorded(file: string, kept: string, mutant: string | null): Promise<boolean> {
   const bytes = readFileSync(file);
   const recorded = parseRecording(bytes);
-  if (typeof recorded.about["incomplete"] === "string")
-    throw new Usage(`the recording cannot be replayed: ${recorded.about["incomplete"]}`);
+  if (typeof recorded.header["incomplete"] === "string")
+    throw new Usage(`the recording cannot be replayed: ${recorded.header["incomplete"]}`);
   const { replayed } = await lookAt(recorded, mutant, false);
   if (!replayed.endedInStep)
     throw new Usage("the server did not crash in its kernel, so there is nothing to keep");
@@ -114,7 +114,7 @@ type Asked = { readonly file: string; readonly mutant: string | null; readonly h
 
 export async function replayRecorded({ file, mutant, html }: Asked): Promise<number> {
   const recorded = parseRecording(readFileSync(file));
-  const { about, isCut } = recorded;
+  const { header: about, isTruncated: isCut } = recorded;
   say(`${file}: recorded by a server of version ${String(about["version"])} at ${String(about["written"])}`);
   const own = ownVersion();
   if (about["version"] !== own)
@@ -126,7 +126,7 @@ export async function replayRecorded({ file, mutant, html }: Asked): Promise<num
   for (const line of linesOf(looked)) say(line);
   if (html !== null && looked.recording !== null)
     await writePage(html, { name: basename(file), recording: looked.recording, digest: "", mutant });
-  const { failed, different } = looked.replayed;
+  const { failed, divergentSteps: different } = looked.replayed;
   if (failed !== null) return EXIT.violation;
   return different.length > 0 ? EXIT.nondeterminism : EXIT.ok;
 }
@@ -149,8 +149,8 @@ async function lookAt({ parts }: Recorded, mutant: string | null, shown: boolean
   }
 }
 
-export function linesOf({ replayed, story, different }: Looked): readonly string[] {
-  const { steps, first, last, ended, endedInStep, failed, different: all } = replayed;
+export function linesOf({ replayed, causalTrace: story, firstDivergence: different }: Looked): readonly string[] {
+  const { steps, first, last, ended, endedInStep, failed, divergentSteps: all } = replayed;
   if (first === null || last === null) return ["The recording has no events."];
   const out = [`${steps} events in ${((last.mono - first.mono) / 1000).toFixed(1)} s`];
   if (different !== null)

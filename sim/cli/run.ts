@@ -68,7 +68,7 @@ runs twice to check determinism. You can omit the word \`run\` before an option.
     if (bad?.trouble == null) {
       say(describeGreen(work.name, findings, (performance.now() - began) / 1000));
       if (what.kind === "script") for (const line of describeIdle(findings)) say(line);
-    } else say(describeTrouble(work.nameOf(last), bad, { ...asked, what: work.wordsOf(last) }));
+    } else say(describeTrouble(work.nameOf(last), bad, { ...asked, what: work.argumentsOf(last) }));
     say(`digest ${digestOf(findings)}`);
     await showViews(asked, work.of(0), work.nameOf(0));
     if (out !== null)

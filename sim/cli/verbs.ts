@@ -29,9 +29,9 @@ run until TIME
 Put "at TIME" before a verb to schedule it; a line without a time runs at the start. Write a TIME as 2s, 5ms or 100us.
 A CALL is one of ${FAILING_CALLS.join(", ")}.`;
 
-function helpOf([name, { shown, about, pieces }]: readonly [string, Form<object>]): string {
+function helpOf([name, { usage: shown, about, elements: pieces }]: readonly [string, Form<object>]): string {
   const notes = pieces.flatMap((piece) =>
-    piece.about === undefined ? [] : [`    ${piece.shown}  ${piece.about}`],
+    piece.about === undefined ? [] : [`    ${piece.usage}  ${piece.about}`],
   );
   return [`${name} ${shown}`, `  ${about}`, ...notes].join("\n");
 }

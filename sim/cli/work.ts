@@ -18,7 +18,7 @@ export type Work = {
   readonly count: number;
   readonly of: (at: number) => Of;
   readonly nameOf: (at: number) => string;
-  readonly wordsOf: (at: number) => string;
+  readonly argumentsOf: (at: number) => string;
 };
 
 export async function workOf(what: What, part: Shard | null = null): Promise<Work> {
@@ -39,7 +39,7 @@ function seedsWork({ from, to }: Seeds, shard: Shard): Work & { readonly seedAt:
     count: Math.max(0, Math.ceil((to - from + 1 - shard.at) / shard.of)),
     of: (at) => ({ seed: seed(at) }),
     nameOf: (at) => `seed ${seed(at)}`,
-    wordsOf: (at) => `--seed ${seed(at)}`,
+    argumentsOf: (at) => `--seed ${seed(at)}`,
   };
 }
 
@@ -49,13 +49,13 @@ async function scriptWork(what: ScriptFile, shard: Shard): Promise<Work> {
   const parsed = parseScript(script);
   if (!parsed.ok) throw new Usage(`${file}:${parsed.line}: invalid script: ${parsed.what}`);
   if (seeds !== undefined) {
-    const { name, count, nameOf, wordsOf, seedAt } = seedsWork(seeds, shard);
+    const { name, count, nameOf, argumentsOf: wordsOf, seedAt } = seedsWork(seeds, shard);
     return {
       name: `${file}, ${name}`,
       count,
       of: (at) => ({ script: printScript({ ...parsed.script, seed: seedAt(at) }) }),
       nameOf: (at) => `${file}, ${nameOf(at)}`,
-      wordsOf: (at) => `--script ${shellWord(file)} ${wordsOf(at)}`,
+      argumentsOf: (at) => `--script ${shellWord(file)} ${wordsOf(at)}`,
     };
   }
   return {
@@ -63,7 +63,7 @@ async function scriptWork(what: ScriptFile, shard: Shard): Promise<Work> {
     count: 1,
     of: () => ({ script }),
     nameOf: () => `${file}, seed ${parsed.script.seed}`,
-    wordsOf: () => `--script ${shellWord(file)}`,
+    argumentsOf: () => `--script ${shellWord(file)}`,
   };
 }
 

@@ -29,7 +29,7 @@ type Met = Map<number, Piece>;
 export type Parcel = {
   readonly length: number;
   readonly head: Uint8Array;
-  readonly piece: Uint8Array | null;
+  readonly payload: Uint8Array | null;
 };
 
 export type Pieces = {
@@ -98,11 +98,11 @@ export function createPieces(
     },
     pack(bytes) {
       const start = bytes.length < MET_BYTES_MIN ? -1 : startOfEnd(bytes);
-      if (start < 0) return { length: bytes.length, head: bytes, piece: null };
+      if (start < 0) return { length: bytes.length, head: bytes, payload: null };
       const piece = pieceOf(bytes.subarray(start)).bytes;
-      return { length: bytes.length, head: bytes.slice(0, start), piece };
+      return { length: bytes.length, head: bytes.slice(0, start), payload: piece };
     },
-    unpack({ length, head, piece }) {
+    unpack({ length, head, payload: piece }) {
       if (piece === null) return head;
       const bytes = new Uint8Array(length);
       bytes.set(head);

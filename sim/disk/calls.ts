@@ -70,7 +70,7 @@ export type DiskCalls = {
   readonly perform: (call: FsCall) => FsValue;
   readonly handles: ReadonlyMap<Handle, Open>;
   /** Closes all handles and releases all locks. */
-  readonly endHandles: () => void;
+  readonly closeAllHandles: () => void;
   readonly setFaultHook: (hook: FaultHook | null) => void;
   readonly setNames: (root: RootName, rule: NameRule) => void;
   /**
@@ -101,7 +101,7 @@ export function createDiskCalls(
   crypto: Crypto,
   mounts: MountTable,
 ): DiskCalls {
-  const { newDirectory, touch, operate } = log;
+  const { newDirectory, touch, applyEdits: operate } = log;
   const held = new Map<string, Handle>();
   const handles = new Map<Handle, Open>();
   const locks = new Map<Node, Handle>();
@@ -436,7 +436,7 @@ export function createDiskCalls(
    */
   function failSync(call: FsCall): void {
     if (call.call === "sync") {
-      log.lose(opened(call.handle).node);
+      log.loseWrites(opened(call.handle).node);
       hasFileError(call.handle);
     }
     if (call.call === "sync_file_system") {
@@ -471,7 +471,7 @@ export function createDiskCalls(
     const { device } = own.node;
     const { count } = log.errorsOf(device);
     if (count === own.systemErrors) return false;
-    log.tell(device);
+    log.markErrorReported(device);
     own.systemErrors = count;
     return true;
   }
@@ -480,7 +480,7 @@ export function createDiskCalls(
     log.syncAllNames(device);
   }
   function loseAll(device: number): void {
-    for (const node of allNodes(device)) log.lose(node);
+    for (const node of allNodes(device)) log.loseWrites(node);
   }
   function allNodes(device: number): ReadonlySet<Node> {
     const found = new Set<Node>();
@@ -506,7 +506,7 @@ export function createDiskCalls(
   return {
     perform,
     handles,
-    endHandles() {
+    closeAllHandles() {
       handles.clear();
       held.clear();
       locks.clear();
@@ -524,7 +524,7 @@ export function createDiskCalls(
         loseAll(device);
         if (!isTold) continue;
         syncAll(device);
-        log.tell(device);
+        log.markErrorReported(device);
       }
     },
     callCount: () => calls,

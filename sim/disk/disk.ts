@@ -50,7 +50,7 @@ export type SimDisk = FileSystem & {
   /** Returns the entry with this name in an open directory, or null if there is none. */
   entryAt(dir: Handle, name: FileName): TreeEntry | null;
   /** Lists all entries below a root directory, and whether each would survive a power cut. */
-  layers(root: RootName): readonly Layer[];
+  listDurability(root: RootName): readonly Layer[];
   roots(): readonly RootName[];
   /**
    * Returns the subtree at a path, or null if the path is missing. The same object is returned until the subtree
@@ -69,7 +69,7 @@ export type SimDisk = FileSystem & {
    * Returns the image that a power cut would leave, without modifying the disk. `settle` decides the fate of each
    * file's unsynced data.
    */
-  leftBy(below: Below, how: CrashModel, settle: (node: FileNode, below: Below) => FileNode): DiskImage;
+  imageAfterCrash(below: Below, how: CrashModel, settle: (node: FileNode, below: Below) => FileNode): DiskImage;
   /** Returns the number of unsynced directory operations plus the number of files with unsynced changes. */
   unsynced(): number;
   /** Simulates a killed process: closes all handles and releases all locks, but loses no data. */
@@ -86,7 +86,7 @@ export type SimDisk = FileSystem & {
    * Evicts clean pages and per-file errors from the page cache, so that readers see the data that is really on the
    * disk.
    */
-  dropMemory(): void;
+  dropCaches(): void;
   /** Returns a copy of all visible data, like a backup. */
   snapshot(): DiskImage;
   /** Replaces the disk's contents with `image`, or empties the disk if it is null. Closes all handles. */
@@ -121,7 +121,7 @@ export function createSimDisk(model: CrashModel, crypto: Crypto = createCrypto()
   const looks = createLooks();
 
   function crash(below: Below, how = model): void {
-    calls.endHandles();
+    calls.closeAllHandles();
     mounts.clear();
     const left = leftByCut({ roots, operations: log.operations(), how, below, settle: settledFile });
     log.clear(0);
@@ -129,7 +129,7 @@ export function createSimDisk(model: CrashModel, crypto: Crypto = createCrypto()
   }
 
   function restore(image: DiskImage | null): Node[] {
-    calls.endHandles();
+    calls.closeAllHandles();
     mounts.clear();
     const nodes: Node[] = [];
     for (const [root, dir] of roots) {
@@ -147,7 +147,7 @@ export function createSimDisk(model: CrashModel, crypto: Crypto = createCrypto()
     setFaultHook: calls.setFaultHook,
     setNames: calls.setNames,
     loseWrites: calls.loseWrites,
-    dropMemory() {
+    dropCaches() {
       for (const dir of roots.values())
         for (const { file } of filesBelow(dir))
           if (file.log.length === 0) Object.assign(file, { bytes: file.durable, errors: NO_ERRORS });
@@ -161,7 +161,7 @@ export function createSimDisk(model: CrashModel, crypto: Crypto = createCrypto()
     },
     hasRewritten: calls.hasRewritten,
     crash,
-    leftBy: (below, how, settle) => leftByCut({ roots, operations: log.operations(), how, below, settle }),
+    imageAfterCrash: (below, how, settle) => leftByCut({ roots, operations: log.operations(), how, below, settle }),
     unsynced() {
       const files = new Set<Node>();
       for (const dir of roots.values())
@@ -170,7 +170,7 @@ export function createSimDisk(model: CrashModel, crypto: Crypto = createCrypto()
             files.add(node);
       return log.operations().filter(({ synced }) => !synced).length + files.size;
     },
-    kill: calls.endHandles,
+    kill: calls.closeAllHandles,
     tree(root) {
       const dir = roots.get(root);
       return new Map(
@@ -182,7 +182,7 @@ export function createSimDisk(model: CrashModel, crypto: Crypto = createCrypto()
       const found = node?.kind === "directory" ? node.entries.get(name) : undefined;
       return found === undefined ? null : entryOf(found);
     },
-    layers(root) {
+    listDurability(root) {
       const dir = roots.get(root);
       return dir === undefined ? [] : layersOf(dir, log.operations());
     },
@@ -230,7 +230,7 @@ export function createSimDisk(model: CrashModel, crypto: Crypto = createCrypto()
       for (const part of parts) dir = dir?.kind === "directory" ? dir.entries.get(part) : undefined;
       const node = dir?.kind === "directory" ? dir.entries.get(name) : undefined;
       if (dir?.kind !== "directory" || node === undefined) return false;
-      log.operate([{ dir, name, from: node, to: null }]);
+      log.applyEdits([{ dir, name, from: node, to: null }]);
       log.syncNames(dir);
       return true;
     },

@@ -8,23 +8,23 @@
 export type WriteErrors = {
   readonly count: number;
   /** True if some descriptor has already reported the latest error. */
-  readonly isTold: boolean;
+  readonly isReported: boolean;
 };
 
-export const NO_ERRORS: WriteErrors = { count: 0, isTold: true };
+export const NO_ERRORS: WriteErrors = { count: 0, isReported: true };
 
-export function withError({ count, isTold }: WriteErrors): WriteErrors {
-  return { count: isTold ? count + 1 : count, isTold: false };
+export function withError({ count, isReported: isTold }: WriteErrors): WriteErrors {
+  return { count: isTold ? count + 1 : count, isReported: false };
 }
 
 export function told({ count }: WriteErrors): WriteErrors {
-  return { count, isTold: true };
+  return { count, isReported: true };
 }
 
 /**
  * Returns the count that a newly opened descriptor stores. The descriptor reports an error whenever the current count
  * differs.
  */
-export function atOpening({ count, isTold }: WriteErrors): number {
+export function atOpening({ count, isReported: isTold }: WriteErrors): number {
   return isTold ? count : 0;
 }

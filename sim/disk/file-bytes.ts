@@ -8,15 +8,15 @@ import { equalWords } from "../digest/pieces.ts";
 
 export const PIECE_BYTES = 32_768; // the block size of an image
 
-export type FileBytes = { readonly size: number; readonly pieces: readonly Uint8Array[] };
+export type FileBytes = { readonly size: number; readonly chunks: readonly Uint8Array[] };
 
 const ZEROS = new Uint8Array(PIECE_BYTES);
-export const NO_BYTES: FileBytes = { size: 0, pieces: [] };
+export const NO_BYTES: FileBytes = { size: 0, chunks: [] };
 
 /** Returns the content truncated, or extended with zeros, to `size` bytes. */
 export function resized(bytes: FileBytes, size: number): FileBytes {
   if (size === bytes.size) return bytes;
-  const pieces = bytes.pieces.slice(0, Math.ceil(size / PIECE_BYTES));
+  const pieces = bytes.chunks.slice(0, Math.ceil(size / PIECE_BYTES));
   const last = pieces.length - 1;
   const piece = pieces[last];
   const length = Math.min(PIECE_BYTES, size - last * PIECE_BYTES);
@@ -27,11 +27,11 @@ export function resized(bytes: FileBytes, size: number): FileBytes {
   for (let at = pieces.length * PIECE_BYTES; at < size; at += PIECE_BYTES) {
     pieces.push(size - at >= PIECE_BYTES ? ZEROS : ZEROS.subarray(0, size - at));
   }
-  return { size, pieces };
+  return { size, chunks: pieces };
 }
 
 /** Returns true if the file is sparse: at least one whole chunk was never written. */
-export function hasHoles({ pieces }: FileBytes): boolean {
+export function hasHoles({ chunks: pieces }: FileBytes): boolean {
   return pieces.some(isHole);
 }
 
@@ -46,7 +46,7 @@ export function written(bytes: FileBytes, offset: number, given: Uint8Array): Fi
   const end = offset + data.length;
   const before = bytes.size < offset ? resized(bytes, offset) : bytes;
   const size = Math.max(before.size, end);
-  const pieces = before.pieces.slice();
+  const pieces = before.chunks.slice();
   for (let at = Math.floor(offset / PIECE_BYTES); at * PIECE_BYTES < end; at++) {
     const start = at * PIECE_BYTES;
     const length = Math.min(PIECE_BYTES, size - start);
@@ -56,17 +56,17 @@ export function written(bytes: FileBytes, offset: number, given: Uint8Array): Fi
       pieces[at] = length === data.length ? data : data.subarray(from - offset, to - offset);
       continue;
     }
-    const piece = joined([before.pieces[at] ?? ZEROS.subarray(0, 0)], length);
+    const piece = joined([before.chunks[at] ?? ZEROS.subarray(0, 0)], length);
     piece.set(data.subarray(from - offset, to - offset), from - start);
     pieces[at] = piece;
   }
-  return { size, pieces };
+  return { size, chunks: pieces };
 }
 
 /**
  * Returns a byte range, cut short at the end of the file. The result may alias a chunk, so callers must not modify it.
  */
-export function sliceOf({ size, pieces }: FileBytes, from: number, to: number): Uint8Array {
+export function sliceOf({ size, chunks: pieces }: FileBytes, from: number, to: number): Uint8Array {
   const end = Math.min(to, size);
   if (from >= end) return new Uint8Array(0);
   const first = Math.floor(from / PIECE_BYTES);
@@ -97,7 +97,7 @@ export function withBitFlipped(bytes: FileBytes, bit: number): FileBytes {
 }
 
 export function equalFileBytes(a: FileBytes, b: FileBytes): boolean {
-  return a.size === b.size && a.pieces.every((piece, at) => equalWords(piece, b.pieces[at] as Uint8Array));
+  return a.size === b.size && a.chunks.every((piece, at) => equalWords(piece, b.chunks[at] as Uint8Array));
 }
 
 function joined(pieces: readonly Uint8Array[], length: number): Uint8Array {

@@ -28,14 +28,14 @@ export type DiskLog = {
   readonly touch: (node: Node, data: boolean) => void;
   /** Returns the logical time of the last change to the disk. */
   readonly now: () => number;
-  readonly operate: (edits: readonly Edit[]) => void;
+  readonly applyEdits: (edits: readonly Edit[]) => void;
   readonly syncNames: (dir: DirectoryNode) => void;
   readonly syncAllNames: (device: number) => void;
   /** Fails the write-back of a file's unsynced data. Readers still see the data, but it never reaches the disk. */
-  readonly lose: (node: Node) => void;
+  readonly loseWrites: (node: Node) => void;
   readonly errorsOf: (device: number) => WriteErrors;
   /** Records that a descriptor has reported the latest write-back error of a file system. */
-  readonly tell: (device: number) => void;
+  readonly markErrorReported: (device: number) => void;
   /**
    * Discards the log after the disk's contents were replaced. `highest` and `latest` are the largest inode number and
    * timestamp in use.
@@ -194,20 +194,20 @@ export function createDiskLog(): DiskLog {
     newDirectory,
     touch,
     now: () => ticks,
-    operate,
+    applyEdits: operate,
     syncNames,
     syncAllNames(device) {
       for (const each of operations) if (each.edits[0]?.dir.device === device) each.synced = true;
       settle();
     },
-    lose(node) {
+    loseWrites(node) {
       if (node.kind !== "file" || node.log.length === 0) return;
       node.log = [];
       node.errors = withError(node.errors);
       errors.set(node.device, withError(errorsOf(node.device)));
     },
     errorsOf,
-    tell(device) {
+    markErrorReported(device) {
       errors.set(device, told(errorsOf(device)));
     },
     clear(highest, latest = 0) {

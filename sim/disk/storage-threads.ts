@@ -37,7 +37,7 @@ export type StorageOptions = {
   /**
    * True for a user-defined protocol. Its requests run one at a time, and an invalid call throws inside the routine.
    */
-  readonly isOwn?: boolean;
+  readonly isUserProtocol?: boolean;
   /** Called after each file-system call, before the routine resumes. */
   readonly performed: (call: FsCall, request: DiskRequest["kind"], op: OpId) => void;
   /** Returns the injected extra latency of a call, in microseconds. */
@@ -61,9 +61,9 @@ export type SimStorage = {
 type Job = {
   readonly op: OpId;
   readonly kind: DiskRequest["kind"];
-  readonly program: DrivenProgram<DiskResult>;
+  readonly routine: DrivenProgram<DiskResult>;
   readonly done: (result: DiskResult) => void;
-  readonly moves: () => void;
+  readonly onProgress: () => void;
   /** Time at which the request was submitted or last reported progress. */
   toldAt: number;
   /** Trace ID of the event that issued the request. */
@@ -167,7 +167,7 @@ export function createSimStorage(options: StorageOptions): SimStorage {
     if (timeline.now() - job.toldAt < MOVES) return;
     job.toldAt = timeline.now();
     turns.at(timeline.now() + 1, () => {
-      if (!dead) job.moves();
+      if (!dead) job.onProgress();
     });
   }
 
@@ -175,7 +175,7 @@ export function createSimStorage(options: StorageOptions): SimStorage {
     try {
       job.answer = { value: disk.perform(call) };
     } catch (failure) {
-      if (!(failure instanceof FsFailure) && options.isOwn !== true) throw failure;
+      if (!(failure instanceof FsFailure) && options.isUserProtocol !== true) throw failure;
       job.answer = { failure };
     }
     options.performed(call, job.kind, job.op);
@@ -183,7 +183,7 @@ export function createSimStorage(options: StorageOptions): SimStorage {
 
   /** Resumes a routine and returns its next call, or null if it has finished. */
   function resume(job: Job): FsCall | null {
-    const { answer, program } = job;
+    const { answer, routine: program } = job;
     job.answer = null;
     let step: IteratorResult<FsCall, DiskResult>;
     try {
@@ -223,7 +223,7 @@ export function createSimStorage(options: StorageOptions): SimStorage {
     run(request, done, moves = () => {}) {
       ops += 1;
       const op = ops as OpId;
-      if (!enqueue(dispatch, op, options.isOwn === true ? IN_TURN : request)) {
+      if (!enqueue(dispatch, op, options.isUserProtocol === true ? IN_TURN : request)) {
         timeline.after(1, () => {
           if (!dead) done({ ok: false, code: "queue_full", detail: "too many requests wait" });
         });
@@ -231,7 +231,7 @@ export function createSimStorage(options: StorageOptions): SimStorage {
       }
       const program = driven(options.programOf(request));
       const begun = { toldAt: timeline.now(), cause: timeline.cause(), answer: null };
-      jobs.set(op, { op, kind: request.kind, program, done, moves, ...begun });
+      jobs.set(op, { op, kind: request.kind, routine: program, done, onProgress: moves, ...begun });
       kinds = null;
       options.changed();
       start();

@@ -17,7 +17,7 @@ export type Subtree = {
   /** All descendants, keyed by relative path. Empty unless the subtree is a directory. */
   readonly entries: ReadonlyMap<string, TreeEntry>;
   /** Inode numbers of the subdirectories, keyed by relative path. The key "" is the subtree itself. */
-  readonly folders: ReadonlyMap<string, number>;
+  readonly directories: ReadonlyMap<string, number>;
 };
 
 type Look = {
@@ -71,7 +71,7 @@ function lookAt(top: Node): Look {
     if (node.kind === "file") files.push({ file: node, entry });
     if (node.kind === "directory") folders.set(path, node.id);
   }
-  return { top, version: versionOf(top), subtree: { kind: top.kind, entries, folders }, files };
+  return { top, version: versionOf(top), subtree: { kind: top.kind, entries, directories: folders }, files };
 }
 
 function isFresh({ top, version, files }: Look, now: Node): boolean {

@@ -60,7 +60,7 @@ export type BlocksRun = {
 type Question = {
   readonly from: Server;
   readonly blocks: readonly number[];
-  readonly answered: (bytes: number) => void;
+  readonly onResponse: (bytes: number) => void;
 };
 type Server = {
   readonly number: number;
@@ -77,7 +77,7 @@ type Server = {
   isReady: boolean;
   /** Time of the commit in microseconds after the signature, or null until the server has the image. */
   doneAt: number | null;
-  tellAt: number;
+  announceAt: number;
 };
 
 const PATH = "/site/image" as VPath;
@@ -117,7 +117,7 @@ export function runBlocks(
       followers: new Set(),
       isReady: false,
       doneAt: null,
-      tellAt: Infinity,
+      announceAt: Infinity,
     };
     byAddress.set(start.address, server);
     return server;
@@ -175,7 +175,7 @@ export function runBlocks(
         for (const follower of server.followers) tell(server, follower, { kind: "whole" });
       }
     }
-    if (download.untold.length > 0) tellFollowers(server);
+    if (download.unannounced.length > 0) tellFollowers(server);
   }
 
   /**
@@ -201,7 +201,7 @@ export function runBlocks(
       const bits = isNumbered ? new Uint8Array(Math.ceil(blocks.length / 8)).fill(0xff) : null;
       perform(server, answeredWith(server.download, purpose, DATA.subarray(0, bytes), server.view, bits));
     };
-    const question: Question = { from: server, blocks, answered };
+    const question: Question = { from: server, blocks, onResponse: answered };
     const other = byAddress.get(holder as Address);
     const length = bytesOfRequest(index, PATH, blocks, isNumbered);
     if (other !== undefined && other.start.zone !== server.start.zone) across += blocks.length;
@@ -230,7 +230,7 @@ export function runBlocks(
     afterDisk(server, drawn(disk, "read_blocks", prng), () => {
       const length = bytesOfAnswer(bytes);
       given(server.credit, conn, length, server.view.now, bytes);
-      const { from, answered } = question;
+      const { from, onResponse: answered } = question;
       const delay = delayOf(SERVER_DELAY, prng);
       const left = carry(server.up, from, length, delay, () => answered(bytes));
       timeline.at(left, () => {
@@ -244,16 +244,16 @@ export function runBlocks(
   function tellFollowers(server: Server): void {
     const { download, followers, credit, view } = server;
     const isBusy = credit.shared >= CREDIT_SHARED_MAX;
-    const { told, nextAt } = announcements(download, followers.size, isBusy, view.now);
+    const { byFollower: told, nextAt } = announcements(download, followers.size, isBusy, view.now);
     for (const [at, follower] of [...followers].entries()) {
       const blocks = told[at] ?? [];
       if (blocks.length > 0) tell(server, follower, { kind: "blocks", blocks });
     }
     const due = nextAt === null ? Infinity : nextAt * MILLISECOND;
-    if (due === Infinity || server.tellAt === due) return;
-    server.tellAt = due;
+    if (due === Infinity || server.announceAt === due) return;
+    server.announceAt = due;
     timeline.at(due, () => {
-      if (server.tellAt === due) server.tellAt = Infinity;
+      if (server.announceAt === due) server.announceAt = Infinity;
       tellFollowers(server);
     });
   }
@@ -268,7 +268,7 @@ export function runBlocks(
 
   for (const { start, download } of servers) {
     const others = starts.filter((each) => each !== start);
-    setPart(download.border, around(start, others, index.image).part);
+    setPart(download.crossZone, around(start, others, index.image).part);
   }
   for (const { by, of, at } of follows) {
     const [server, other] = [byAddress.get(by), byAddress.get(of)];
@@ -359,7 +359,7 @@ function candidatesOf(part: Part | null, { neighbours }: Download): readonly Can
   };
   const peers = Array.from(
     neighbours.all,
-    ([holder, { isWhole }]): Candidate => ({
+    ([holder, { hasWholeImage: isWhole }]): Candidate => ({
       holder,
       client: false,
       mask: isWhole ? MASK_WHOLE : MASK_INDEX,
@@ -382,13 +382,13 @@ function viewOf(timeline: Timeline, prng: Prng, candidates: FetchView["candidate
     },
     prng,
     candidates,
-    takesMany: () => true,
-    answersLong: () => true,
-    takesBytes: () => true,
-    looksForMoved: false,
-    givesSums: () => false,
-    hasRoom: () => true,
+    supportsBatches: () => true,
+    supportsLongResponses: () => true,
+    supportsNonUtf8Names: () => true,
+    isDeltaTransferEnabled: false,
+    supportsChecksums: () => false,
+    hasIndexMemory: () => true,
     waitsForCheck: () => false,
-    markOf: () => null,
+    hookStateOf: () => null,
   };
 }

@@ -29,7 +29,7 @@ const RETRANSMIT = 200 * MILLISECOND;
 export const FRAME_HEADER_BYTES = 68;
 
 type End = {
-  readonly station: Station;
+  readonly endpoint: Station;
   readonly conn: ConnId;
   state: "dialling" | "open" | "ended";
   /** Arrival time of the last frame sent to this end. `held` contains the frames that a partition is blocking. */
@@ -41,12 +41,12 @@ type End = {
   unread: number;
   flushing: boolean;
   /** True if a large frame is stuck at an MTU black hole, which also blocks all later frames. */
-  isJammed: boolean;
+  isMtuBlocked: boolean;
   /** Time since which nothing can arrive from the other end, or null if that end is responsive. */
-  muteSince: number | null;
+  silentSince: number | null;
   /** The close reason that the other end sees after this end has closed. */
-  goodbye: "closed" | "broken";
-  parting: boolean;
+  closeReason: "closed" | "broken";
+  isClosePending: boolean;
   /** True if this end disappeared silently, so that its host sends neither FIN nor RST. */
   vanished: boolean;
 };
@@ -64,7 +64,7 @@ export type LinkTable = {
   /** Resets every connection between two hosts, notifying both ends. Returns the number of connections. */
   reset(a: string, b: string): number;
   /** Makes connections half-open: `a` loses its connections to `b`, and `b` is not notified. Returns their number. */
-  halve(a: string, b: string): number;
+  makeHalfOpen(a: string, b: string): number;
   /** Returns true if the hosts have a connection that is open at both ends, and frames can pass in both directions. */
   areConnected(a: Station, b: Station): boolean;
   count(): number;
@@ -89,14 +89,14 @@ export function createLinkTable(
   }
 
   function setEnd(link: Link, end: End): void {
-    const { station, conn } = end;
+    const { endpoint: station, conn } = end;
     const known = ends.get(station);
     if (known === undefined) ends.set(station, new Map([[conn, { link, end }]]));
     else known.set(conn, { link, end });
   }
 
   function dial(station: Station, conn: ConnId, address: Address, tls: boolean): void {
-    const target = network.stationAt(address);
+    const target = network.endpointAt(address);
     const dialler = newEnd(station, conn);
     if (target === undefined) {
       const alone = { dialler, acceptor: dialler };
@@ -131,7 +131,7 @@ export function createLinkTable(
     { ofDialler, ofAcceptor }: Proofs,
   ): void {
     const { dialler } = link;
-    const { station } = dialler;
+    const { endpoint: station } = dialler;
     target.accepted += 1;
     station.ports += 1;
     const acceptor: End = { ...newEnd(target, (target.accepted * 2) as ConnId), state: "open" };
@@ -142,13 +142,13 @@ export function createLinkTable(
     for (const at of [station, target]) linksAt.set(at, (linksAt.get(at) ?? new Set()).add(open));
     const host = station.address.slice(0, station.address.lastIndexOf(":"));
     const port = 32_768 + (station.ports % 28_000);
-    target.ear.opened(acceptor.conn, `${host}:${port}` as Address, "accepted", offer, ofDialler);
+    target.handler.opened(acceptor.conn, `${host}:${port}` as Address, "accepted", offer, ofDialler);
     const answer = answerTo(offer, target.offer) ?? undefined;
     timeline.after(back, () => {
       if (dialler.state !== "dialling" || !network.reaches(target, station)) return;
       dialler.state = "open";
-      station.ear.opened(dialler.conn, target.address, "dialled", answer, ofAcceptor);
-      for (const frame of dialler.held.splice(0)) station.ear.frame(dialler.conn, frame);
+      station.handler.opened(dialler.conn, target.address, "dialled", answer, ofAcceptor);
+      for (const frame of dialler.held.splice(0)) station.handler.frame(dialler.conn, frame);
       review(open);
     });
     review(open);
@@ -157,7 +157,7 @@ export function createLinkTable(
   /** Fails a connection attempt, unless it has already completed. */
   function fail(link: Link, dialler: End, why: CloseReason): void {
     if (dialler.state !== "dialling") return;
-    end(endOf(dialler.station, dialler.conn)?.link ?? link, dialler, why);
+    end(endOf(dialler.endpoint, dialler.conn)?.link ?? link, dialler, why);
   }
 
   /** Closes one end and notifies its process. `why` is null if the process has exited. */
@@ -165,16 +165,16 @@ export function createLinkTable(
     if (gone.state === "ended") return;
     gone.state = "ended";
     gone.held = [];
-    ends.get(gone.station)?.delete(gone.conn);
+    ends.get(gone.endpoint)?.delete(gone.conn);
     if (link.dialler.state === "ended" && link.acceptor.state === "ended") {
       links.delete(link);
-      for (const each of [link.dialler, link.acceptor]) linksAt.get(each.station)?.delete(link);
+      for (const each of [link.dialler, link.acceptor]) linksAt.get(each.endpoint)?.delete(link);
     }
     if (why !== null) {
-      const { station, conn } = gone;
-      const { lives } = station;
+      const { endpoint: station, conn } = gone;
+      const { incarnation: lives } = station;
       timeline.after(0, () => {
-        if (station.lives === lives) station.ear.closed(conn, why);
+        if (station.incarnation === lives) station.handler.closed(conn, why);
       });
     }
     if (links.has(link)) review(link);
@@ -185,8 +185,8 @@ export function createLinkTable(
     if (found === undefined || found.end.state !== "open") return;
     const { link, end: from } = found;
     const to = other(link, from);
-    const rule = network.ruleOf(station, to.station);
-    const stream = station.frames.next(to.station.index, to.station.name);
+    const rule = network.ruleOf(station, to.endpoint);
+    const stream = station.frames.next(to.endpoint.index, to.endpoint.name);
     const again = chance(stream, rule.loss.hits, rule.loss.outOf);
     const delay = network.delay(rule, stream);
     const begun = Math.max(timeline.now(), station.up.freeAt) + delay;
@@ -194,12 +194,12 @@ export function createLinkTable(
     const slow = rule.tail.hits > 0 && chance(stream, rule.tail.hits, rule.tail.outOf);
     const slowness = slow ? below(stream, rule.long + 1) : 0;
     const travelled = left + delay + slowness + (again ? RETRANSMIT : 0);
-    const arrival = Math.max(to.lastArrival, to.station.turns.takenAt(travelled));
+    const arrival = Math.max(to.lastArrival, to.endpoint.turns.handledAt(travelled));
     to.lastArrival = arrival;
     // Report network faults only if a process exists that could receive the frame.
-    const heard = to.state !== "ended" && (to.station.state === "up" || to.station.state === "paused");
+    const heard = to.state !== "ended" && (to.endpoint.state === "up" || to.endpoint.state === "paused");
     const say = (kind: Mishap["kind"]): void => {
-      if (heard) network.mishap({ kind, what: "frame", from: station, to: to.station, bytes });
+      if (heard) network.reportFault({ kind, what: "frame", from: station, to: to.endpoint, bytes });
     };
     if (again) say("retransmit");
     if (slow) say("tail");
@@ -209,7 +209,7 @@ export function createLinkTable(
       say("flip");
     }
     carry(link, to, pack(sent), arrival);
-    if (!to.station.listens && arrival > begun + PART) tellParts(link, to, begun, arrival);
+    if (!to.endpoint.listens && arrival > begun + PART) tellParts(link, to, begun, arrival);
     if (told !== undefined) tell(from, left, told);
   }
 
@@ -218,13 +218,13 @@ export function createLinkTable(
    * the frame's bytes.
    */
   function carry(link: Link, to: End, parcel: Parcel, arrival: number): void {
-    to.station.turns.at(arrival, () => arrive(link, to, parcel));
+    to.endpoint.turns.at(arrival, () => arrive(link, to, parcel));
   }
 
   function tellParts(link: Link, to: End, begun: number, arrival: number): void {
     for (let at = begun + PART; at < arrival; at += PART)
       timeline.at(Math.ceil(at), () => {
-        if (to.state === "open" && canTravel(link, to)) to.station.ear.arriving?.(to.conn);
+        if (to.state === "open" && canTravel(link, to)) to.endpoint.handler.arriving?.(to.conn);
       });
   }
 
@@ -238,40 +238,40 @@ export function createLinkTable(
     if (to.state === "ended") return;
     if (
       parcel.length > SMALL_BYTES &&
-      !to.isJammed &&
-      !network.reaches(other(link, to).station, to.station, "large")
+      !to.isMtuBlocked &&
+      !network.reaches(other(link, to).endpoint, to.endpoint, "large")
     ) {
-      to.isJammed = true;
-      network.mishap({
+      to.isMtuBlocked = true;
+      network.reportFault({
         kind: "mtu",
         what: "frame",
-        from: other(link, to).station,
-        to: to.station,
+        from: other(link, to).endpoint,
+        to: to.endpoint,
         bytes: unpack(parcel),
       });
       if (to.state === "open") watchSilence(link, to);
     }
     if (to.state === "dialling" || to.held.length > 0 || !canTravel(link, to)) {
       const bytes = unpack(parcel);
-      const from = other(link, to).station;
-      if (to.state === "open") network.mishap({ kind: "held", what: "frame", from, to: to.station, bytes });
+      const from = other(link, to).endpoint;
+      if (to.state === "open") network.reportFault({ kind: "held", what: "frame", from, to: to.endpoint, bytes });
       to.held.push(bytes);
       return;
     }
-    const { up } = other(link, to).station;
-    const taken = receive(to.station.down, up, timeline.now(), parcel.length + FRAME_HEADER_BYTES);
+    const { up } = other(link, to).endpoint;
+    const taken = receive(to.endpoint.down, up, timeline.now(), parcel.length + FRAME_HEADER_BYTES);
     // A process that is slow to read still receives every frame in order.
-    to.readAt = Math.max(to.readAt, taken, to.station.readsAt);
-    if (to.unread === 0 && to.readAt === timeline.now()) return to.station.ear.frame(to.conn, unpack(parcel));
+    to.readAt = Math.max(to.readAt, taken, to.endpoint.stalledUntil);
+    if (to.unread === 0 && to.readAt === timeline.now()) return to.endpoint.handler.frame(to.conn, unpack(parcel));
     to.unread += 1;
     timeline.at(to.readAt, () => {
       to.unread -= 1;
-      if (to.state === "open") to.station.ear.frame(to.conn, unpack(parcel));
+      if (to.state === "open") to.endpoint.handler.frame(to.conn, unpack(parcel));
     });
   }
 
   function canTravel(link: Link, to: End): boolean {
-    return network.reaches(other(link, to).station, to.station, to.isJammed ? "large" : "connections");
+    return network.reaches(other(link, to).endpoint, to.endpoint, to.isMtuBlocked ? "large" : "connections");
   }
 
   /** Re-evaluates a connection after a change: starts idle timeouts, propagates closes, and delivers held frames. */
@@ -279,13 +279,13 @@ export function createLinkTable(
     for (const each of [link.dialler, link.acceptor]) {
       if (each.state !== "open") continue;
       const peer = other(link, each);
-      const { state } = peer.station;
+      const { state } = peer.endpoint;
       const reached = canTravel(link, each);
       if (peer.state === "ended" && reached && state !== "off" && !peer.vanished) part(link, each, peer);
       if (peer.state === "ended" || state === "off" || state === "paused" || !reached) {
         watchSilence(link, each);
       } else {
-        each.muteSince = null;
+        each.silentSince = null;
         if (each.held.length > 0) flush(link, each);
       }
     }
@@ -296,28 +296,28 @@ export function createLinkTable(
    * ping.
    */
   function part(link: Link, each: End, peer: End): void {
-    if (each.parting) return;
-    each.parting = true;
-    const stream = draws.next("part", peer.station.name, each.station.name);
-    const delay = network.delay(network.ruleOf(peer.station, each.station), stream);
-    const late = each.muteSince === null ? 0 : below(stream, BEAT);
+    if (each.isClosePending) return;
+    each.isClosePending = true;
+    const stream = draws.next("part", peer.endpoint.name, each.endpoint.name);
+    const delay = network.delay(network.ruleOf(peer.endpoint, each.endpoint), stream);
+    const late = each.silentSince === null ? 0 : below(stream, BEAT);
     timeline.at(Math.max(each.lastArrival, timeline.now() + delay + late), () => {
-      each.parting = false;
-      if (each.state !== "open" || peer.station.state === "off") return;
-      if (network.reaches(peer.station, each.station)) end(link, each, peer.goodbye);
+      each.isClosePending = false;
+      if (each.state !== "open" || peer.endpoint.state === "off") return;
+      if (network.reaches(peer.endpoint, each.endpoint)) end(link, each, peer.closeReason);
     });
   }
 
   function watchSilence(link: Link, each: End): void {
-    if (each.muteSince !== null) return;
+    if (each.silentSince !== null) return;
     const since = timeline.now();
-    each.muteSince = since;
-    const stream = draws.next("silence", each.station.name, other(link, each).station.name);
+    each.silentSince = since;
+    const stream = draws.next("silence", each.endpoint.name, other(link, each).endpoint.name);
     const check = (): void => {
-      if (each.state !== "open" || each.muteSince !== since) return;
-      if (each.station.state === "paused") return timeline.after(BEAT, check); // A paused process does not time out.
-      const { station: from } = other(link, each);
-      network.mishap({ kind: "silent", what: "frame", from, to: each.station, bytes: new Uint8Array(0) });
+      if (each.state !== "open" || each.silentSince !== since) return;
+      if (each.endpoint.state === "paused") return timeline.after(BEAT, check); // A paused process does not time out.
+      const { endpoint: from } = other(link, each);
+      network.reportFault({ kind: "silent", what: "frame", from, to: each.endpoint, bytes: new Uint8Array(0) });
       end(link, each, "silent");
     };
     timeline.after(SILENCE + below(stream, BEAT), check);
@@ -326,12 +326,12 @@ export function createLinkTable(
   function flush(link: Link, each: End): void {
     if (each.flushing) return;
     each.flushing = true;
-    const stream = draws.next("flush", each.station.name, other(link, each).station.name);
+    const stream = draws.next("flush", each.endpoint.name, other(link, each).endpoint.name);
     timeline.after(RETRANSMIT + below(stream, SECOND), () => {
       each.flushing = false;
       if (each.state !== "open" || !canTravel(link, each)) return;
-      each.isJammed = false;
-      for (const bytes of each.held.splice(0)) each.station.ear.frame(each.conn, bytes);
+      each.isMtuBlocked = false;
+      for (const bytes of each.held.splice(0)) each.endpoint.handler.frame(each.conn, bytes);
     });
   }
 
@@ -361,19 +361,19 @@ export function createLinkTable(
     },
     drop(station) {
       for (const { link, end: each } of ends.get(station)?.values() ?? []) {
-        const stream = draws.next("goodbye", station.name, other(link, each).station.name);
-        each.goodbye = chance(stream, 1, 2) ? "closed" : "broken";
+        const stream = draws.next("goodbye", station.name, other(link, each).endpoint.name);
+        each.closeReason = chance(stream, 1, 2) ? "closed" : "broken";
         end(link, each, null);
       }
       station.accepted = 0;
-      station.lives += 1;
+      station.incarnation += 1;
     },
     reset: (a, b) =>
       between(a, b, (link, each) => {
         end(link, other(link, each), "broken");
         end(link, each, "broken");
       }),
-    halve: (a, b) =>
+    makeHalfOpen: (a, b) =>
       between(a, b, (link, each) => {
         each.vanished = true;
         end(link, each, "broken");
@@ -383,7 +383,7 @@ export function createLinkTable(
       network.reaches(b, a, "large") &&
       [...(linksAt.get(a) ?? [])].some(
         ({ dialler, acceptor }) =>
-          [dialler.station, acceptor.station].includes(b) &&
+          [dialler.endpoint, acceptor.endpoint].includes(b) &&
           dialler.state === "open" &&
           acceptor.state === "open",
       ),
@@ -395,13 +395,13 @@ function other(link: Link, end: End): End {
   return link.dialler === end ? link.acceptor : link.dialler;
 }
 
-function isAt({ station }: End, pattern: string): boolean {
+function isAt({ endpoint: station }: End, pattern: string): boolean {
   return pattern === "*" || pattern === station.name;
 }
 
 function newEnd(station: Station, conn: ConnId): End {
   return {
-    station,
+    endpoint: station,
     conn,
     state: "dialling",
     lastArrival: 0,
@@ -409,10 +409,10 @@ function newEnd(station: Station, conn: ConnId): End {
     readAt: 0,
     unread: 0,
     flushing: false,
-    isJammed: false,
-    muteSince: null,
-    goodbye: "closed",
-    parting: false,
+    isMtuBlocked: false,
+    silentSince: null,
+    closeReason: "closed",
+    isClosePending: false,
     vanished: false,
   };
 }

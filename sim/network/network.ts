@@ -58,10 +58,10 @@ export type Station = {
   readonly name: string;
   readonly address: Address;
   /** Source address of outgoing datagrams. It may differ from `address` on a host with several addresses. */
-  speaksFrom: Address;
+  sourceAddress: Address;
   /** True if the host accepts connections, which clients do not. */
   readonly listens: boolean;
-  readonly ear: Ear;
+  readonly handler: Ear;
   state: StationState;
   readonly up: Lane;
   readonly down: Lane;
@@ -70,24 +70,24 @@ export type Station = {
   ports: number;
   accepted: number;
   /** Number of processes that have exited on this host. */
-  lives: number;
+  incarnation: number;
   /** The feature header that the process sends in handshakes, or an empty string for none. */
   offer: string;
   readonly secrets: Secrets;
   /** Time until which the process is stalled and reads from no connection. */
-  readsAt: number;
+  stalledUntil: number;
   /** Zero-based position of this endpoint in the order of attachment. */
   readonly index: number;
   /** Random streams for outgoing datagrams and frames, indexed by destination. */
   readonly datagrams: Row;
   readonly frames: Row;
   /** True if some link rule mentions this host by name. */
-  ruled: boolean;
+  hasRules: boolean;
   /**
    * Cache of the effective link rules, indexed by destination. Filled lazily, and only if a rule names one of the two
    * hosts.
    */
-  readonly pairs: (Pair | undefined)[];
+  readonly ruleCache: (Pair | undefined)[];
 };
 
 /** The cached effective rule for traffic from one host to another. */
@@ -198,7 +198,7 @@ export type Network = {
   readonly timeline: Timeline;
   readonly draws: Draws;
   attach(name: string, address: Address, listens: boolean, ear: Ear): Station;
-  stationAt(address: Address): Station | undefined;
+  endpointAt(address: Address): Station | undefined;
   /** Makes an endpoint reachable at an additional address. */
   addAddress(station: Station, address: Address): void;
   /** Returns the number of attached endpoints. */
@@ -234,8 +234,8 @@ export type Network = {
    */
   onChange(heard: (station: Station | null) => void): void;
   /** Registers a listener that is called whenever a fault affects a message. */
-  onMishap(heard: (mishap: Mishap) => void): void;
-  mishap(mishap: Mishap): void;
+  onFault(heard: (mishap: Mishap) => void): void;
+  reportFault(mishap: Mishap): void;
   readonly counts: NetworkCounts;
 };
 
@@ -287,11 +287,11 @@ export function createNetwork(timeline: Timeline, draws: Draws, turn: number): N
   }
 
   function ruleOf(from: Station, to: Station): Rule {
-    if (!from.ruled && !to.ruled) return common;
-    const pair = from.pairs[to.index];
+    if (!from.hasRules && !to.hasRules) return common;
+    const pair = from.ruleCache[to.index];
     if (pair?.rulesSeen === rules.length) return pair.rule;
     const rule = findRule(from.name, to.name);
-    from.pairs[to.index] = { rule, rulesSeen: rules.length };
+    from.ruleCache[to.index] = { rule, rulesSeen: rules.length };
     return rule;
   }
 
@@ -329,17 +329,17 @@ export function createNetwork(timeline: Timeline, draws: Draws, turn: number): N
       return;
     }
     const taken = receive(to.down, from.up, timeline.now(), bytes.length + HEADER_BYTES);
-    const letter: Letter = { from: from.speaksFrom, to, bytes, sealed };
+    const letter: Letter = { from: from.sourceAddress, to, bytes, sealed };
     if (taken === timeline.now()) hear(letter);
-    else timeline.at(taken, () => hear({ ...letter, from: from.speaksFrom }));
+    else timeline.at(taken, () => hear({ ...letter, from: from.sourceAddress }));
   }
 
   function hear({ from, to, bytes, sealed }: Letter): void {
     if (to.state !== "up" && to.state !== "paused") return;
     counts.delivered += 1;
-    if (sealed === undefined) to.ear.datagram(from, bytes);
-    else if (opens(to.secrets, sealed)) to.ear.datagram(from, bytes, sealed.seal);
-    else to.ear.unopened?.(from);
+    if (sealed === undefined) to.handler.datagram(from, bytes);
+    else if (opens(to.secrets, sealed)) to.handler.datagram(from, bytes, sealed.seal);
+    else to.handler.unopened?.(from);
   }
 
   /**
@@ -363,7 +363,7 @@ export function createNetwork(timeline: Timeline, draws: Draws, turn: number): N
     const back = delay(ruleOf(target, station), stream);
     const respond = (body: Uint8Array | null, info: ResponseInfo): void => {
       // The HTTP Date header has a resolution of one second.
-      const date = (Math.floor(target.ear.wall() / 1000) * 1000) as UnixMs;
+      const date = (Math.floor(target.handler.wall() / 1000) * 1000) as UnixMs;
       if (body !== null && body.length > SMALL_BYTES && !reaches(target, station, "large")) return timeOut();
       timeline.after(back, () =>
         body === null ? done(null, undefined, info) : done(body.slice(), date, info),
@@ -375,22 +375,22 @@ export function createNetwork(timeline: Timeline, draws: Draws, turn: number): N
       const proofs = proofsOf(station.secrets, target.secrets, tls, !station.listens);
       if (proofs === null || target.state !== "up" || !target.listens) return respond(null, {});
       if (isAnonymous && target.secrets.security.mode === "closed") return respond(null, { status: 426 });
-      const action = target.ear.http?.(path, proofs.ofDialler);
-      if (action === undefined) return respond(target.ear.page(path, proofs.ofDialler), {});
+      const action = target.handler.http?.(path, proofs.ofDialler);
+      if (action === undefined) return respond(target.handler.page(path, proofs.ofDialler), {});
       if (action.kind === "respond") {
         const { kind: _, body, ...info } = action;
         if (body !== null) for (const served of pageListeners) served(target, path, body);
         return respond(body, info);
       }
       const { plan } = action;
-      const { lives } = target;
+      const { incarnation: lives } = target;
       relayPages(
         timeline,
         plan,
         plan.address === "self" ? target.address : plan.address,
         (to, page, got) => getPage(target, to, page, got, plan.isDelegated, !plan.isDelegated),
         (body) =>
-          target.lives === lives && target.state === "up" ? respond(body, { status: 200 }) : timeOut(),
+          target.incarnation === lives && target.state === "up" ? respond(body, { status: 200 }) : timeOut(),
       );
     });
   }
@@ -404,31 +404,31 @@ export function createNetwork(timeline: Timeline, draws: Draws, turn: number): N
       const station: Station = {
         name,
         address,
-        speaksFrom: address,
+        sourceAddress: address,
         listens,
-        ear,
+        handler: ear,
         state: "closed",
         up: createLane(),
         down: createLane(),
         turns: createTurns(timeline, turn),
         ports: 0,
         accepted: 0,
-        lives: 0,
+        incarnation: 0,
         offer: "",
         secrets: { security: OPEN, user: [], run: name, count: 0 },
-        readsAt: 0,
+        stalledUntil: 0,
         index: byName.size,
         datagrams: draws.row("datagram", name),
         frames: draws.row("frame", name),
-        ruled: rules.some((rule) => rule.from === name || rule.to === name),
-        pairs: [],
+        hasRules: rules.some((rule) => rule.from === name || rule.to === name),
+        ruleCache: [],
       };
       byAddress.set(address, station);
       byName.set(name, station);
       if (!names.has(name)) names.set(name, [address]);
       return station;
     },
-    stationAt: (address) => byAddress.get(address),
+    endpointAt: (address) => byAddress.get(address),
     addAddress: (station, address) => void byAddress.set(address, station),
     size: () => byName.size,
     setState(station, state) {
@@ -443,7 +443,7 @@ export function createNetwork(timeline: Timeline, draws: Draws, turn: number): N
         return;
       }
       counts.sent += 1;
-      const origin = { host: from.name, address: from.speaksFrom, to, at: timeline.now() };
+      const origin = { host: from.name, address: from.sourceAddress, to, at: timeline.now() };
       const sealed = isSealed ? sealedBy(from.secrets, origin) : undefined;
       const length = bytes.length + (sealed === undefined ? 0 : SEAL_BYTES);
       counts.bytes += length;
@@ -453,7 +453,7 @@ export function createNetwork(timeline: Timeline, draws: Draws, turn: number): N
         return;
       }
       if (taps.length > 0) {
-        const letter = { from: from.speaksFrom, to: target, bytes, sealed };
+        const letter = { from: from.sourceAddress, to: target, bytes, sealed };
         taps = taps.filter((heard) => heard(letter));
       }
       const stream = from.datagrams.next(target.index, target.name);
@@ -544,15 +544,15 @@ export function createNetwork(timeline: Timeline, draws: Draws, turn: number): N
       common = findRule("*", "*");
       for (const name of [from, to]) {
         const station = byName.get(name);
-        if (station !== undefined) station.ruled = true;
+        if (station !== undefined) station.hasRules = true;
       }
     },
     ruleOf,
     delay,
-    onMishap(heard) {
+    onFault(heard) {
       watchers.push(heard);
     },
-    mishap,
+    reportFault: mishap,
     onChange(heard) {
       listeners.push(heard);
     },

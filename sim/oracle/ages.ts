@@ -11,14 +11,14 @@ export type Ages = {
    * Forgets the recorded image ages after a restart or disk fault, because the server may no longer know the earlier
    * signatures.
    */
-  doubt(host: string, path?: string): void;
+  invalidate(host: string, path?: string): void;
   /** Records that a server committed an image. `time` is in virtual microseconds. */
   committed(host: string, path: string, image: string, time: number): void;
   /**
    * Returns the time of the image's first signature (Unix milliseconds) if the server has known it since `time`, or
    * else null.
    */
-  firstAt(host: string, path: string, image: string, time: number): number | null;
+  firstSignedAt(host: string, path: string, image: string, time: number): number | null;
 };
 
 type First = { readonly image: string; readonly timestamp: number; readonly time: number };
@@ -31,7 +31,7 @@ export function createAges(ledger: Ledger): Ages {
   }
 
   return {
-    doubt(host, path) {
+    invalidate(host, path) {
       if (path !== undefined) firsts.delete(placeOf(host, path));
       else for (const place of firsts.keys()) if (place.startsWith(`${host} `)) firsts.delete(place);
     },
@@ -42,7 +42,7 @@ export function createAges(ledger: Ledger): Ages {
       if (timestamp === undefined || other !== undefined) firsts.delete(place);
       else firsts.set(place, { image, timestamp, time });
     },
-    firstAt(host, path, image, time) {
+    firstSignedAt(host, path, image, time) {
       const first = firsts.get(placeOf(host, path));
       if (first === undefined || first.image !== image || first.time > time) return null;
       // A signature with an older timestamp may have been uploaded later, and this server may or may not know it.

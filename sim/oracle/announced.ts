@@ -15,7 +15,7 @@ export type Announced = Judge<"started" | "stepped">;
  */
 type Stage = {
   count: number;
-  readonly told: Map<number, Set<number>>;
+  readonly announced: Map<number, Set<number>>;
   /** File and offset of each block that was written. */
   readonly written: Set<string>;
 };
@@ -25,7 +25,7 @@ type Known = {
   readonly stages: Map<string, Stage>;
   readonly newest: Map<string, Stage>;
   /** The path and image of each `Follow` subscription, keyed by connection and subscription number. */
-  readonly followed: Map<string, string>;
+  readonly subscriptions: Map<string, string>;
 };
 
 export function createAnnounced(): Announced {
@@ -34,14 +34,14 @@ export function createAnnounced(): Announced {
   function knownOf(host: string): Known {
     const found = hosts.get(host);
     if (found !== undefined) return found;
-    const made = { requests: new Map(), stages: new Map(), newest: new Map(), followed: new Map() };
+    const made = { requests: new Map(), stages: new Map(), newest: new Map(), subscriptions: new Map() };
     hosts.set(host, made);
     return made;
   }
 
   return {
     started: (host) => void hosts.delete(host),
-    stepped({ host, event, effects, doubt: isDoubted, isHostile }) {
+    stepped({ host, event, effects, mayBeCorrupt: isDoubted, isHostile }) {
       const doubt = isDoubted || isHostile;
       const known = knownOf(host);
       if (event.kind === "disk_done") {
@@ -66,7 +66,7 @@ function diskDone(host: string, { stages, newest }: Known, request: DiskRequest,
     const count = bitsIn(result.value.stored);
     const written = stages.get(request.stage)?.written ?? new Set<string>();
     if (count < written.size) written.clear(); // the stage was recreated, or part of it is damaged
-    const stage: Stage = { count, told: new Map(), written };
+    const stage: Stage = { count, announced: new Map(), written };
     stages.set(request.stage, stage);
     newest.set(`${request.place.path} ${request.image}`, stage);
   }
@@ -89,7 +89,7 @@ function placesIn(request: DiskRequest): readonly string[] {
   return request.files.map((file, at) => `${file} at ${request.offsets[at]}`);
 }
 
-function follows({ followed }: Known, conn: number, bytes: Uint8Array): void {
+function follows({ subscriptions: followed }: Known, conn: number, bytes: Uint8Array): void {
   const frame = bytes.length < FOLLOW_BYTES_MAX ? readFrame(bytes) : null;
   if (frame?.type !== "Follow") return;
   const [number, path, image] = ["number", "path", "id"].map((name) => memberOf(frame.body, name));
@@ -100,15 +100,15 @@ function follows({ followed }: Known, conn: number, bytes: Uint8Array): void {
 const FOLLOW_BYTES_MAX = 4_096;
 const IMAGE_AT = -64; // a key ends with the image ID, which has 64 hex digits
 
-function announces(host: string, { followed, newest }: Known, conn: number, bytes: Uint8Array): void {
+function announces(host: string, { subscriptions: followed, newest }: Known, conn: number, bytes: Uint8Array): void {
   const frame = bytes.length < FOLLOW_BYTES_MAX ? readFrame(bytes) : null;
   if (frame?.type !== "Have") return;
   const name = followed.get(`${conn} ${Number(memberOf(frame.body, "number"))}`);
   const blocks = numbersIn(memberOf(frame.body, "blocks"));
   const stage = name === undefined ? undefined : newest.get(name);
   if (name === undefined || blocks.length === 0) return;
-  const told = stage?.told.get(conn) ?? new Set<number>();
-  stage?.told.set(conn, told);
+  const told = stage?.announced.get(conn) ?? new Set<number>();
+  stage?.announced.set(conn, told);
   for (const block of blocks) told.add(block);
   // A subscriber is notified of an image's blocks regardless of their path, so count the stored blocks at all paths.
   let count = 0;

@@ -23,7 +23,7 @@ const ACCUSING = ["block_refused", "index_refused"];
 export function createGuests(ledger: Ledger, isBesideOld: (host: string) => boolean): Judge<"said"> {
   const brought = new Set<string>();
   return {
-    said({ host, site: { isOld }, mark, fields }) {
+    said({ host, server: { isLegacy: isOld }, mark, fields }) {
       const path = `${host} ${String(fields["path"])}`;
       // Even if the server rejects the upload, it has already requested the index from the client.
       if (mark === "upload_accepted" || mark === "upload_refused") brought.add(path);
@@ -46,9 +46,9 @@ export function createGuests(ledger: Ledger, isBesideOld: (host: string) => bool
 
 export type Faults = {
   /** True if a file or message was corrupted, or some server is Byzantine. */
-  readonly ofBytes: boolean;
+  readonly hasCorruption: boolean;
   /** True if a call to this server's disk has failed, or the disk has lost data. */
-  readonly ofDisk: boolean;
+  readonly hasDiskFault: boolean;
 };
 
 /** Fails if a trace event reports corrupt data or a disk failure although no such fault was injected. */
@@ -56,7 +56,7 @@ export function judgeBlame(
   host: string,
   mark: string,
   fields: TraceFields,
-  { ofBytes, ofDisk }: Faults,
+  { hasCorruption: ofBytes, hasDiskFault: ofDisk }: Faults,
 ): void {
   if (mark === "disk_failed" && !ofBytes && !ofDisk) {
     const [what, code, detail] = [fields["what"], fields["code"], fields["detail"]].map(String);

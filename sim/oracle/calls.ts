@@ -90,7 +90,7 @@ function judgeChange(
   const { host, disk, root } = site;
   if (disk.rootOf(handle) !== root) return;
   const inode = disk.inodeOf(handle);
-  if (inode === null || !trees.wasShown(host, inode)) return;
+  if (inode === null || !trees.wasPublished(host, inode)) return;
   // The image that the file was linked from is deleted. Only the new image uses the file, so it may set the mode and
   // times.
   const isAlone = disk.linksOf(handle) === 1;
@@ -99,8 +99,8 @@ function judgeChange(
   if (isAlone && call === "write" && disk.hasRewritten()) return;
   // A resumed stage may hold the last link to a file that a fault has modified. That file is no longer published, and
   // the server cannot distinguish it from its own partial download.
-  if (isAlone && isDamaged && !trees.isShownNow(site, inode)) return;
+  if (isAlone && isDamaged && !trees.isPublished(site, inode)) return;
   // Restoring a retained image updates its mtimes. This is harmless while no published tree shares the file.
-  if (call === "set_times" && !trees.isShownNow(site, inode)) return;
+  if (call === "set_times" && !trees.isPublished(site, inode)) return;
   throw new Violation("image_changed", `${host} called ${call} on a file of a published image`);
 }

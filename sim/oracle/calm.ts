@@ -9,10 +9,10 @@ import { Violation } from "./violation.ts";
 
 export type Calm = Judge<"said"> & {
   /** Runs the checks at the end of a run. `servers` lists every server. */
-  judge(servers: readonly string[]): void;
+  checkAtEnd(servers: readonly string[]): void;
 };
 
-type Spread = { readonly path: string; readonly image: string; readonly begunAt: Map<string, number> };
+type Spread = { readonly path: string; readonly image: string; readonly startedAt: Map<string, number> };
 
 /** Time allowed for the requests, signature verification and upload record. It is far shorter than a gossip round. */
 const PROMPT_MICROS = 250_000;
@@ -27,18 +27,18 @@ export function createCalm(ledger: Ledger, questions: Questions): Calm {
   return {
     said({ host, mark, path, image, time }) {
       if (mark !== "download_started") return;
-      if (first === null) first = { path, image, begunAt: new Map() };
-      const begun = first.begunAt.values().next().value ?? time;
+      if (first === null) first = { path, image, startedAt: new Map() };
+      const begun = first.startedAt.values().next().value ?? time;
       if (first.path !== path || first.image !== image) isAlone &&= time - begun > ALONE_MICROS;
-      else if (!first.begunAt.has(host)) first.begunAt.set(host, time);
+      else if (!first.startedAt.has(host)) first.startedAt.set(host, time);
     },
-    judge(servers) {
-      const needless = questions.needless();
+    checkAtEnd(servers) {
+      const needless = questions.redundantRequest();
       if (needless !== null) throw new Violation("not_at_rest", needless);
       if (first === null || !isAlone) return;
-      const times = [...first.begunAt.values()];
+      const times = [...first.startedAt.values()];
       const [begun = 0] = times;
-      const late = servers.find((host) => (first?.begunAt.get(host) ?? Infinity) - begun > PROMPT_MICROS);
+      const late = servers.find((host) => (first?.startedAt.get(host) ?? Infinity) - begun > PROMPT_MICROS);
       if (late === undefined || ledger.uploadsAt(first.path).length === 0) return;
       throw new Violation(
         "told_late",

@@ -11,8 +11,8 @@ export type Canaries = Judge<"said"> & {
    * Returns true if the server learnt that the canary release of a path's first version failed, and so leaves the path
    * empty.
    */
-  hasLeft(host: string, path: string, image: string): boolean;
-  hasAnyLeft(): boolean;
+  hasAbandoned(host: string, path: string, image: string): boolean;
+  hasAnyAbandoned(): boolean;
 };
 
 export function createCanaries(ledger: Ledger, trees: Pick<Trees, "shownAt">): Canaries {
@@ -38,8 +38,8 @@ export function createCanaries(ledger: Ledger, trees: Pick<Trees, "shownAt">): C
       plans.set(upload, steps);
       if (isFirst) firsts.add(upload);
     },
-    hasLeft: (host, path, image) => left.has(`${host} ${path} ${image}`),
-    hasAnyLeft: () => left.size > 0,
+    hasAbandoned: (host, path, image) => left.has(`${host} ${path} ${image}`),
+    hasAnyAbandoned: () => left.size > 0,
     said({ host, mark, path, image }) {
       if (mark === "canary_failed" && ledger.uploadsOf(path, image).every(({ id }) => firsts.has(id)))
         left.add(`${host} ${path} ${image}`);

@@ -16,7 +16,7 @@ export type Clients = {
   /** Checks the exit status of a client. `ok` is true if the status indicates success. */
   ended(upload: number, ok: boolean): void;
   /** Checks, after a fault-free run, that the client of each winning version got a receipt from every server. */
-  calmEnds(servers: readonly string[]): void;
+  checkFaultFreeEnd(servers: readonly string[]): void;
 };
 
 export function createClients(
@@ -30,7 +30,7 @@ export function createClients(
    * Returns true if the server has the upload or a newer version, or has lost it only through a fault or auto-clean.
    */
   function holds({ host, append, isChanged }: Site, path: string, upload: number): boolean {
-    const { ids, spoilt } = trees.shownAt(host, path);
+    const { ids, isCorrupted: spoilt } = trees.shownAt(host, path);
     const [wanted, present] = [ledger.signed.get(upload), ledger.versionOf(ids)];
     const has = ids.some((id) => id === upload || ledger.signed.get(id)?.image === wanted?.image);
     if (has || spoilt || trees.hasLost(host, path)) return true;
@@ -70,7 +70,7 @@ export function createClients(
         `the exit status for #${id} wrongly indicates ${ok ? "success" : "failure"}`,
       );
     },
-    calmEnds(servers) {
+    checkFaultFreeEnd(servers) {
       for (const id of ledger.uploads.keys()) {
         if (!ledger.isWinner(id)) continue;
         const end = ends.get(id);

@@ -24,7 +24,7 @@ export type Convergence = {
   /** Describes the first server that is missing a required version, or is null if the cluster has converged. */
   readonly missing: string | null;
   /** All paths that are exempt from the check because their winning version is unobtainable. */
-  readonly excused: readonly Excuse[];
+  readonly exemptions: readonly Excuse[];
   /**
    * True if some winning version is unobtainable, whether or not it is required. Servers advertise it until they abort
    * its download.
@@ -44,9 +44,9 @@ export type Excuse = {
 
 /** The state of the cluster at the time of a convergence check. */
 export type Circumstances = {
-  readonly sites: readonly Site[];
+  readonly servers: readonly Site[];
   /** Returns true if the client of an upload has exited, and so can no longer supply its blocks. */
-  readonly gone: (upload: number) => boolean;
+  readonly hasClientExited: (upload: number) => boolean;
   /** Returns true if the server rejected the upload, so its client no longer offers the image to that server. */
   readonly hasRefused?: (host: string, upload: number) => boolean;
   /**
@@ -55,7 +55,7 @@ export type Circumstances = {
    */
   readonly abandoned: boolean;
   /** True if some server is Byzantine or permanently broken, so a version that only it held may be unobtainable. */
-  readonly alone: boolean;
+  readonly hasExcludedServers: boolean;
   /** True if the cluster includes a 0.6.12 server, so images with non-UTF-8 file names are not replicated. */
   readonly textOnly?: boolean;
   /**
@@ -73,11 +73,11 @@ export function judgeConvergence(
   retention: Retention,
   database: Pick<Database, "floorAt" | "isPromised">,
   {
-    sites,
-    gone,
+    servers: sites,
+    hasClientExited: gone,
     hasRefused = () => false,
     abandoned,
-    alone,
+    hasExcludedServers: alone,
     time,
     textOnly = false,
     keepsOut,
@@ -101,14 +101,14 @@ export function judgeConvergence(
       judgeAt(path, here, others ?? []);
     }
   }
-  return { missing, excused, isOffered };
+  return { missing, exemptions: excused, isOffered };
 
   /** Checks one path. `group` lists the servers that must agree on it. */
   function judgeAt(path: string, here: readonly Upload[], group: readonly Site[]): void {
     if (group.length === 0) return;
     const isHeld = (id: number): boolean =>
       sites.some(({ host, key, levels }) => {
-        const { ids, spoilt } = trees.shownAt(host, path);
+        const { ids, isCorrupted: spoilt } = trees.shownAt(host, path);
         return (
           ids.includes(id) &&
           !spoilt &&
@@ -147,7 +147,7 @@ export function judgeConvergence(
     // An image that a server has legitimately removed is not required on any server, whether or not it is lost.
     const wanted = isWanted(path, winner, winning.some(isHeld));
     if (winning.every(lost) && wanted) {
-      const isWhole = winning.some((id) => trees.wasWhole(id));
+      const isWhole = winning.some((id) => trees.wasEverComplete(id));
       const isSafe = winning.some((id) => trees.isSafe(id));
       const why = isSafe ? "outside" : isWhole ? "copies_lost" : "never_whole";
       excused.push({ path, why });
@@ -159,7 +159,7 @@ export function judgeConvergence(
       (site) =>
         site.key === keyOf(path) &&
         site.levels === levelOf(path) &&
-        !(site.folds && here.some(({ id, content }) => winning.includes(id) && hasAlikeNames(content))) &&
+        !(site.isCaseInsensitive && here.some(({ id, content }) => winning.includes(id) && hasAlikeNames(content))) &&
         keys.some((each) => site.takes(each, winner?.timestamp ?? 0)) &&
         // In append-only mode, an image never replaces anything, not even a directory that another program created.
         !((site.append || site.isChanged) && trees.isBlocked(site, path)) &&

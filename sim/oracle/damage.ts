@@ -14,14 +14,14 @@ import { Violation } from "./violation.ts";
 
 export type Damage = Judge<"started" | "said" | "stepped"> & {
   /** Records that a fault has modified a server's files or replaced its disk. */
-  happened(host: string, time: number): void;
+  recordFault(host: string, time: number): void;
   /**
    * Returns the path of the first damaged image that the server should have detected. `isRegular` means that scrubs run
    * every few seconds.
    */
-  unfound(site: Site, isRegular: boolean): string | null;
+  findUndetected(site: Site, isRegular: boolean): string | null;
   /** Returns the number of disk requests that one scrub pass needs on this server, at `blocks` blocks per request. */
-  requestsOf(site: Site, blocks: number): number;
+  scrubRequestsOf(site: Site, blocks: number): number;
 };
 
 /** Trace events that show activity at a path. A scrub pass skips an image while its path is busy. */
@@ -101,7 +101,7 @@ export function createDamage(
     const place = placeOf(host, path);
     const since = acceptedAt.get(place);
     acceptedAt.delete(place);
-    const { ids, spoilt } = trees.shownAt(host, path);
+    const { ids, isCorrupted: spoilt } = trees.shownAt(host, path);
     if (!spoilt || since === undefined || since <= (changedAt.get(host) ?? 0) || !areFew()) return;
     if (isCommit && mayInherit(place, path, ids)) return;
     const isShown = ids.some((id) => {
@@ -118,7 +118,7 @@ export function createDamage(
       for (const map of [found, acceptedAt, committedAt])
         for (const place of map.keys()) if (place.startsWith(`${host} `)) map.delete(place);
     },
-    happened: (host, time) => void changedAt.set(host, time),
+    recordFault: (host, time) => void changedAt.set(host, time),
     said({ host, mark, path, time }) {
       if (mark === "last_run_cut") cutAt.set(host, time);
       const place = placeOf(host, path);
@@ -144,18 +144,18 @@ export function createDamage(
           received(host, path, byteString(image), isCommit);
       }
     },
-    unfound(site, isRegular) {
+    findUndetected(site, isRegular) {
       const { host, key } = site;
       const cut = cutAt.get(host) ?? 0;
       for (const path of ledger.pathsBelow(key)) {
         const place = placeOf(host, path);
-        if (!trees.shownAt(host, path).spoilt || found.has(place)) continue;
+        if (!trees.shownAt(host, path).isCorrupted || found.has(place)) continue;
         const wasRead = cut > (changedAt.get(host) ?? 0) && cut > (busyAt.get(place) ?? 0);
         if (isRegular || wasRead || isOwed(site, place)) return path;
       }
       return null;
     },
-    requestsOf({ host, key }, blocks) {
+    scrubRequestsOf({ host, key }, blocks) {
       return ledger.pathsBelow(key).reduce((sum, path) => {
         const { ids } = trees.shownAt(host, path);
         return ids.length === 0 ? sum : sum + 1 + Math.ceil(blocksAt(path, ids) / blocks);

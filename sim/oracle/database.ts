@@ -19,11 +19,11 @@ export type Database = Judge<"performed" | "forget" | "copied"> & {
   /**
    * Records that a server accepted an upload. The upload record must now be durable, because the client relies on it.
    */
-  promised(host: string, path: string, upload: number): void;
+  recordAccepted(host: string, path: string, upload: number): void;
   /** Records that a server aborted a download and notified the waiting clients, so its upload record may disappear. */
-  givenUp(host: string, path: string, image: string): void;
+  recordAborted(host: string, path: string, image: string): void;
   /** Checks that an index being deleted is no longer needed. `isFetched` returns true for downloads in progress. */
-  dropping(site: Site, image: string, isFetched: (path: string, image: string) => boolean): void;
+  checkIndexDeletion(site: Site, image: string, isFetched: (path: string, image: string) => boolean): void;
   /** Records that a server logged a commit. From now on, the floor of the path must not be older than this version. */
   committed(site: Site, path: string, image: string): void;
   /** Returns the newest version that the floor file of a path records. */
@@ -181,11 +181,11 @@ export function createDatabase(ledger: Ledger, trees: Trees, db: RootName): Data
       }
       noted.add(host);
     },
-    promised(host, path, upload) {
+    recordAccepted(host, path, upload) {
       const place = placeOf(host, path);
       promises.set(place, (promises.get(place) ?? new Set()).add(upload));
     },
-    givenUp(host, path, image) {
+    recordAborted(host, path, image) {
       const here = promises.get(placeOf(host, path));
       const given = ledger.versionOf(
         [...(here ?? [])].filter((id) => ledger.signed.get(id)?.image === image),
@@ -196,10 +196,10 @@ export function createDatabase(ledger: Ledger, trees: Trees, db: RootName): Data
         if (given !== null && each !== undefined && !isLess(given, each)) here?.delete(id);
       }
     },
-    dropping(site, image, isFetched) {
+    checkIndexDeletion(site, image, isFetched) {
       const files = site.disk.tree(db);
       for (const path of ledger.pathsBelow(site.key)) {
-        const { ids, spoilt } = trees.shownAt(site.host, path);
+        const { ids, isCorrupted: spoilt } = trees.shownAt(site.host, path);
         // A corrupted tree may match any upload to its path, so ignore it.
         const shown = spoilt ? [] : ids;
         // If a fault deleted the image and no source could resupply it, only the state file refers to it. The next

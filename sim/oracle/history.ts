@@ -8,23 +8,23 @@ import type { Site, Trees } from "./trees.ts";
 import { Violation } from "./violation.ts";
 
 /** A retained version, as listed on a server's status pages. */
-export type KeptRow = { readonly path: string; readonly image: string; readonly isTakenBack: boolean };
+export type KeptRow = { readonly path: string; readonly image: string; readonly isRolledBack: boolean };
 
 export type Histories = Judge<"shows" | "forget"> & {
   /** Records that a server learnt of a failed canary release. The next version at that path counts as a rollback. */
-  failed(host: string, path: string, image: string): void;
+  recordCanaryFailure(host: string, path: string, image: string): void;
   /** Records the retained versions when a process exits. `kept` is null if a disk operation is about to change them. */
-  ends(host: string, kept: readonly KeptRow[] | null): void;
+  recordExit(host: string, kept: readonly KeptRow[] | null): void;
   /** Checks that a restarted server reports the same retained versions as before. */
   recovered(host: string, kept: readonly KeptRow[]): void;
   /** Checks the retained versions of a quiescent server. */
-  rests(site: Site, kept: readonly KeptRow[]): void;
+  checkQuiescent(site: Site, kept: readonly KeptRow[]): void;
 };
 
 type Shown = {
   readonly image: string;
   /** The replaced version and whether it was rolled back, or null if a fault makes that uncertain. */
-  readonly before: { readonly image: string; readonly isTakenBack: boolean } | null;
+  readonly before: { readonly image: string; readonly isRolledBack: boolean } | null;
 };
 
 /** @param isDisturbed  returns true if a disk call of the server has failed, or a fault has modified its files */
@@ -60,11 +60,11 @@ export function createHistories(
           ...ledger.uploadsOf(path, image).map(({ id }) => ledger.signed.get(id)?.timestamp ?? 0),
         );
         const isUnclear = isNext && (now.before?.image !== image || last > signedAt(host, path, image));
-        shown.set(place, { image, before: isUnclear ? null : { image: now.image, isTakenBack: isNext } });
+        shown.set(place, { image, before: isUnclear ? null : { image: now.image, isRolledBack: isNext } });
       }
     },
-    failed: (host, path, image) => void failed.add(`${placeOf(host, path)} ${image}`),
-    ends(host, kept) {
+    recordCanaryFailure: (host, path, image) => void failed.add(`${placeOf(host, path)} ${image}`),
+    recordExit(host, kept) {
       ended.delete(host);
       if (kept !== null) {
         ended.set(host, textOf(kept));
@@ -82,7 +82,7 @@ export function createHistories(
           `${host} retained ${before} before its restart, and ${now} after it`,
         );
     },
-    rests({ host }, kept) {
+    checkQuiescent({ host }, kept) {
       if (isDisturbed(host)) return;
       for (const [place, { before }] of shown) {
         const path = place.slice(host.length + 1);
@@ -91,12 +91,12 @@ export function createHistories(
         const name = `${before.image.slice(0, 8)} of ${path}`;
         const isBad = failed.has(`${place} ${before.image}`);
         // A rolled-back version may be deleted early to make space for other versions.
-        if (row === undefined && !before.isTakenBack && !isBad)
+        if (row === undefined && !before.isRolledBack && !isBad)
           throw new Violation("wrong_history", `${host} did not retain the previous version, ${name}`);
-        if (row !== undefined && row.isTakenBack !== before.isTakenBack && !(row.isTakenBack && isBad))
+        if (row !== undefined && row.isRolledBack !== before.isRolledBack && !(row.isRolledBack && isBad))
           throw new Violation(
             "wrong_history",
-            `${host} reports that ${name} was ${row.isTakenBack ? "" : "not "}rolled back`,
+            `${host} reports that ${name} was ${row.isRolledBack ? "" : "not "}rolled back`,
           );
       }
     },
@@ -109,7 +109,7 @@ export function createHistories(
 
 function textOf(kept: readonly KeptRow[]): string {
   const rows = kept.map(
-    ({ path, image, isTakenBack }) => `${image.slice(0, 8)} of ${path}${isTakenBack ? ", rolled back" : ""}`,
+    ({ path, image, isRolledBack: isTakenBack }) => `${image.slice(0, 8)} of ${path}${isTakenBack ? ", rolled back" : ""}`,
   );
   return rows.length === 0 ? "nothing" : rows.join("; ");
 }

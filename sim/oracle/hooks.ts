@@ -19,30 +19,30 @@ import { Violation } from "./violation.ts";
 
 export type Hooks = Judge<"shows" | "said" | "started" | "stepped" | "forget"> & {
   /** Checks a hook that is starting. Returns the contents of the files that it sees in the directory. */
-  begins(site: Site, run: HookRun): ReadonlyMap<string, Uint8Array>;
+  onHookStart(site: Site, run: HookRun): ReadonlyMap<string, Uint8Array>;
   /** Records that a hook has exited or timed out. */
-  ends(site: Site, run: HookRun, end: HookEnd): void;
+  onHookExit(site: Site, run: HookRun, end: HookEnd): void;
   /**
    * Records that a server cannot see all of its disk. It may download the missing images again and rerun their hooks.
    */
-  unseen(host: string): void;
+  recordRescan(host: string): void;
   /**
    * Records that the hooks of a running server were reconfigured. Uploads that it has already accepted may use the old
    * or the new hooks.
    */
-  changed(site: Site): void;
+  recordReconfigured(site: Site): void;
   /** Returns true if the `after` hook is pending or still running for the current image at a path. */
   isDue(host: string, path: string, image: string): boolean;
   /** Checks that the `after` hook has finished when a client gets the receipt for its upload. */
-  received(site: Site, upload: number): void;
+  checkReceipt(site: Site, upload: number): void;
   /** Records that the check hook rejected a version. The server must remember this across restarts. */
-  refused(host: string, path: string, image: string): void;
+  recordRejected(host: string, path: string, image: string): void;
   /** Returns true if a damaged file made a check hook accept a version that it rejects on other servers. */
   wasMisled(): boolean;
   /** Returns the paths at which the check hook has rejected a version that is newer than the current one. */
-  keptOut(site: Site): readonly string[];
+  rejectedPaths(site: Site): readonly string[];
   /** Describes the first current version whose `after` hook has not finished, or returns null if there is none. */
-  unended(sites: readonly Site[]): string | null;
+  findUnfinished(sites: readonly Site[]): string | null;
 };
 
 type Mark = Extract<DiskRequest, { kind: "put_mark" }>;
@@ -132,7 +132,7 @@ export function createHooks(ledger: Ledger, trees: Trees, isDisturbed: (host: st
   }
 
   function judgeShown({ host }: Site, { place: { path }, image }: HookRun): void {
-    const { ids, spoilt } = trees.shownAt(host, path);
+    const { ids, isCorrupted: spoilt } = trees.shownAt(host, path);
     if (spoilt || trees.hasLost(host, path) || imageOf(ids) === image) return;
     const [shown, own] = [ids, ledger.uploadsOf(path, image).map(({ id }) => id)].map((each) =>
       ledger.versionOf(each),
@@ -152,13 +152,13 @@ export function createHooks(ledger: Ledger, trees: Trees, isDisturbed: (host: st
 
   return {
     wasMisled: () => wasMisled,
-    begins(site, run) {
+    onHookStart(site, run) {
       const files = look(site, run);
       if (run.event === "check") checkBegins(site, run);
       else afterBegins(site, run);
       return files;
     },
-    ends({ host }, { event, place, image }, end) {
+    onHookExit({ host }, { event, place, image }, end) {
       const at = placeOf(host, place.path);
       if (event === "check" && end.kind === "ok" && trees.isDamaged(host)) doubted.add(`${at} ${image}`);
       if (event === "check") return;
@@ -200,7 +200,7 @@ export function createHooks(ledger: Ledger, trees: Trees, isDisturbed: (host: st
       return now?.image === image && now.after === "due" && !again.has(placeOf(host, path));
     },
     // Signing an image again makes its failed `after` hook due once more.
-    said({ host, site, mark, fields, path, image }) {
+    said({ host, server: site, mark, fields, path, image }) {
       const at = placeOf(host, path);
       if (mark !== "upload_accepted" || present.get(at)?.image !== image || site.isChanged) return;
       const times = ledger.uploadsOf(path, image).map(({ id }) => ledger.signed.get(id)?.timestamp ?? 0);
@@ -213,12 +213,12 @@ export function createHooks(ledger: Ledger, trees: Trees, isDisturbed: (host: st
         if (place.startsWith(`${host} `) && again.delete(place) && now.after === "due")
           present.set(place, { ...now, after: "unknown" });
     },
-    unseen(host) {
+    recordRescan(host) {
       for (const [place, now] of present)
         if (now.after === "over" && place.startsWith(`${host} `))
           present.set(place, { ...now, after: "unknown" });
     },
-    changed(site) {
+    recordReconfigured(site) {
       const { host } = site;
       const ids = between.get(host) ?? new Set();
       between.set(host, ids);
@@ -243,7 +243,7 @@ export function createHooks(ledger: Ledger, trees: Trees, isDisturbed: (host: st
       for (const effect of effects)
         if (effect.kind === "disk" && effect.request.kind === "put_mark") own.set(effect.op, effect.request);
     },
-    received({ host, hooks }, upload) {
+    checkReceipt({ host, hooks }, upload) {
       const path = ledger.uploads.get(upload)?.path ?? "";
       const image = ledger.signed.get(upload)?.image;
       if (hooks === null || hooks.after === null || image === undefined || trees.hasLost(host, path)) return;
@@ -262,7 +262,7 @@ export function createHooks(ledger: Ledger, trees: Trees, isDisturbed: (host: st
       if (ended.has(`${at} ${image}`) || isBetween(host, path, image)) return;
       throw new Violation("received_early", `${host} confirmed #${upload} before its after hook finished`);
     },
-    refused(host, path, image) {
+    recordRejected(host, path, image) {
       if (isDisturbed(host)) return;
       refused.set(placeOf(host, path), { image, signings: signingsOf(path, image) });
     },
@@ -272,7 +272,7 @@ export function createHooks(ledger: Ledger, trees: Trees, isDisturbed: (host: st
       for (const places of [present, refused])
         for (const place of places.keys()) if (isGone(place)) places.delete(place);
     },
-    keptOut(site) {
+    rejectedPaths(site) {
       const { host, key } = site;
       return ledger.pathsBelow(key).filter((path) => {
         const { image, signings } = refused.get(placeOf(host, path)) ?? { image: "", signings: 0 };
@@ -286,7 +286,7 @@ export function createHooks(ledger: Ledger, trees: Trees, isDisturbed: (host: st
         return isNewer && signings === uploads.length && !trees.hasLost(host, path) && !isDisturbed(host);
       });
     },
-    unended(sites) {
+    findUnfinished(sites) {
       for (const { host, key, levels } of sites.flatMap((site) => inUse(site, ledger)))
         for (const path of ledger.pathsBelow(key))
           if (levelOf(path) === levels && present.get(placeOf(host, path))?.after === "due")

@@ -12,7 +12,7 @@ import type { DiskRequest } from "../../kernel/storage/request.ts";
 import type { Site } from "./trees.ts";
 
 export type Handlers = {
-  /** Called when a process starts. `site` is undefined for a client. */
+  /** Called when a process starts. `server` is undefined for a client. */
   started(host: string, time: number, site?: Site): void;
   /** Called after a server or client has handled an event and returned its effects. */
   stepped(step: Step): void;
@@ -25,7 +25,7 @@ export type Handlers = {
   /** Called after each file-system call of a storage routine. */
   performed(site: Site, call: FsCall, request: DiskRequest["kind"]): void;
   /**
-   * Called when the tree at a path changes to match the uploads `ids`. `isCut` is true after a power cut, which may
+   * Called when the tree at a path changes to match the uploads `ids`. `isTruncated` is true after a power cut, which may
    * restore an older version.
    */
   shows(site: Site, path: string, ids: readonly number[], isCut: boolean, time: number): void;
@@ -46,19 +46,19 @@ export type Judge<Name extends keyof Handlers> = Pick<Handlers, Name>;
 
 export type Step = {
   readonly host: string;
-  readonly site: Site | undefined;
+  readonly server: Site | undefined;
   readonly event: Event;
   readonly effects: readonly Effect[];
   readonly time: number;
   /** True if messages may have been corrupted, or may come from a Byzantine server. */
-  readonly doubt: boolean;
+  readonly mayBeCorrupt: boolean;
   /** True if this server is Byzantine. */
   readonly isHostile: boolean;
 };
 
 export type Said = {
   readonly host: string;
-  readonly site: Site;
+  readonly server: Site;
   readonly mark: string;
   readonly fields: TraceFields;
   /** `path`, `image` and `reason` are copied from `fields`, and are empty if the trace event does not have them. */
@@ -68,7 +68,7 @@ export type Said = {
   readonly time: number;
   /** The latest signature timestamp that this server currently accepts, in Unix milliseconds. */
   readonly latest: number;
-  readonly doubt: boolean;
+  readonly mayBeCorrupt: boolean;
 };
 
 /** Returns a function that calls the named handler of every checker, in order. */

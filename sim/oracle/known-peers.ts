@@ -29,7 +29,7 @@ function wrongView({ nodes, left, world }: Cluster, sites: readonly Site[]): str
     return [{ ...node, host, peers: node.peers.map(({ address }) => address) }];
   });
   for (const member of members) {
-    const page = world.host(member.host)?.station.ear.page("/peers/") ?? null;
+    const page = world.host(member.host)?.station.handler.page("/peers/") ?? null;
     const wrong = page === null ? null : wrongIn(member, peersOn(page), members);
     if (wrong !== null) return wrong;
   }
@@ -70,7 +70,7 @@ export function judgeLevels(cluster: Cluster, sites: readonly Site[]): void {
 }
 
 function problemsAt({ world }: Cluster, host: string): readonly string[] {
-  const page = world.host(host)?.station.ear.page("/status/") ?? null;
+  const page = world.host(host)?.station.handler.page("/status/") ?? null;
   const { problems = [] } = JSON.parse((page === null ? null : utf8Decode(page)) ?? "{}") as {
     readonly problems?: readonly { readonly about: string }[];
   };

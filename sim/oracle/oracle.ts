@@ -54,7 +54,7 @@ export { Violation, type ViolationCode } from "./violation.ts";
 export type OracleOptions = {
   readonly db: RootName;
   /** True if the servers run Ciruela's kernel, so their messages, trace events and databases can be checked too. */
-  readonly speaks: boolean;
+  readonly runsKernel: boolean;
   /** Returns the 32-byte hash of a block, in hex. */
   readonly digest: (bytes: Uint8Array) => string;
   /** Interns a byte array, so that equal contents are the same object. The result must not be modified. */
@@ -64,10 +64,10 @@ export type OracleOptions = {
   /** Returns true if a server is Byzantine. The checkers ignore its reports and the data that it serves. */
   readonly isHostile: (host: string) => boolean;
   /** Returns true if the server's peer list has always included a 0.6.12 server. */
-  readonly isBesideOld: (host: string) => boolean;
+  readonly hasLegacyPeer: (host: string) => boolean;
   /** True if the script has no server or network faults, although clients may exit early. */
-  readonly isUnharmed: boolean;
-  readonly places: PlaceLimits;
+  readonly isFaultFree: boolean;
+  readonly downloadSlots: PlaceLimits;
   /** Returns the bandwidth limits of a server. */
   readonly ratesOf: (host: string) => Rates | undefined;
   /** The kernel limits, which are the same on all servers. */
@@ -90,17 +90,17 @@ export type Oracle = Judge<"started" | "clockSet" | "disturbed" | "performed"> &
   /** Registers the canary plan of an upload: the servers of each step, in order. */
   expectCanary(upload: number, steps: readonly (readonly string[])[], isFirst: boolean): void;
   /** Returns true if some server leaves a path empty because the canary release of its first version failed. */
-  isHalfReleased(): boolean;
+  hasAbandonedFirstRelease(): boolean;
   observe(observation: Observation): void;
   /**
    * Fails if a server accepted an upload signed later than `latest` (Unix milliseconds), the limit that its clock
    * allows.
    */
-  expectPresent(upload: number, host: string, latest: number): void;
+  checkNotFromFuture(upload: number, host: string, latest: number): void;
   /** Relaxes the checks from now on, because messages may be corrupted or may come from a Byzantine server. */
-  doubt(): void;
+  allowCorruptMessages(): void;
   /** Returns the microseconds until no image is recent enough for auto-clean to retain it on these servers. */
-  untilOld(sites: readonly Site[]): number;
+  timeUntilExpiry(sites: readonly Site[]): number;
   /** Returns true if the removal of an expired image is delayed by a download to the same path. */
   isCleaningHeld(sites: readonly Site[]): boolean;
   /**
@@ -109,7 +109,7 @@ export type Oracle = Judge<"started" | "clockSet" | "disturbed" | "performed"> &
    */
   isFetchingRefused(sites: readonly Site[]): boolean;
   /** Checks that auto-clean has removed every image that no retention rule protects. */
-  cleanEnds(sites: readonly Site[]): void;
+  checkAutoCleanDone(sites: readonly Site[]): void;
   stepped(host: string, site: Site | undefined, event: Event, effects: readonly Effect[]): void;
   said(site: Site, mark: string, fields: TraceFields, moment: Moment): void;
   /** Checks a progress or result report that a client prints for its upload. */
@@ -133,11 +133,11 @@ export type Oracle = Judge<"started" | "clockSet" | "disturbed" | "performed"> &
   /** Records that a server's disk was replaced. `from` names the server that it was cloned from, if any. */
   replaced(site: Site, from: string | null): void;
   /** Records that another program created a directory at an image path. The server must never delete it. */
-  put(site: Site, path: string): void;
+  recordForeignDirectory(site: Site, path: string): void;
   /** Records that a fault destroyed a server's images and pending uploads, either all of them or those at `path`. */
   forget(site: Site, path?: string): void;
   check(site: Site): void;
-  readonly readings: Readings;
+  readonly clientReads: Readings;
   readonly hooks: Hooks;
   readonly histories: Histories;
   /** Checks a server after a power cut, which may revert a path, but never to before the last confirmed version. */
@@ -147,40 +147,40 @@ export type Oracle = Judge<"started" | "clockSet" | "disturbed" | "performed"> &
    * Describes the first damaged image that its server should have detected. `isRegular` means that scrubs run every few
    * seconds.
    */
-  unfoundDamage(sites: readonly Site[], isRegular: boolean): string | null;
+  findUndetectedDamage(sites: readonly Site[], isRegular: boolean): string | null;
   /**
    * Returns the number of disk requests that one scrub pass needs on the busiest server, at `blocks` blocks per
    * request.
    */
-  readingOf(sites: readonly Site[], blocks: number): number;
-  /** Starts the quiescence check. The servers must stay idle until `restEnds` is called. */
-  restBegins(sites: readonly Site[], time: number): void;
-  restEnds(end: RestEnd): void;
+  scrubRequestsOf(sites: readonly Site[], blocks: number): number;
+  /** Starts the quiescence check. The servers must stay idle until `endQuiescence` is called. */
+  beginQuiescence(sites: readonly Site[], time: number): void;
+  endQuiescence(end: RestEnd): void;
   /**
    * Describes the first error on a server's status pages, or returns null if they are correct.
    *
    * @param keys  the keys of the server's directories
    * @param isSteady  true if no disk operation is adding, renaming or removing entries
    */
-  wrongPage(site: Site, keys: readonly string[], isSteady: boolean, page: Pages): string | null;
+  findStatusPageError(site: Site, keys: readonly string[], isSteady: boolean, page: Pages): string | null;
   /**
    * Returns true if another server has an image in the same directory at a depth that this server's `num-levels` does
    * not allow.
    */
   hasImagesOfOtherLevels(site: Site, others: readonly Site[]): boolean;
   /** Returns the problems that have left a server's status page, but are not yet logged as resolved. */
-  unendedProblems(host: string, page: readonly string[]): readonly string[];
+  unresolvedProblems(host: string, page: readonly string[]): readonly string[];
   /**
    * Fails if the client of a winning version is still running well after convergence. `waiting` lists the uploads of
    * running clients.
    */
-  clientsRest(waiting: readonly number[]): void;
+  checkClientsExited(waiting: readonly number[]): void;
   /** Runs the stricter checks at the end of a fault-free run. `servers` lists every server. */
-  calmEnds(servers: readonly string[]): void;
+  checkFaultFreeEnd(servers: readonly string[]): void;
 };
 
 export function createOracle(options: OracleOptions): Oracle {
-  const { db, speaks, digest, shared, time: clock, isHostile } = options;
+  const { db, runsKernel: speaks, digest, shared, time: clock, isHostile } = options;
   const ledger = createLedger(speaks);
   const ages = createAges(ledger);
   const retention = createRetention(ledger, ages, db);
@@ -191,7 +191,7 @@ export function createOracle(options: OracleOptions): Oracle {
     vanished(site, path, ids) {
       if (!retention.isRemoval(site, path, ids)) return false;
       promisesEnd(site.host, path);
-      ages.doubt(site.host, path);
+      ages.invalidate(site.host, path);
       return true;
     },
   });
@@ -215,9 +215,9 @@ export function createOracle(options: OracleOptions): Oracle {
     ledger,
     trees,
     (path, version) => retention.wasRemoved(path, version),
-    (...asked) => traffic.fedAt(...asked),
+    (...asked) => traffic.lastOfferedAt(...asked),
     (...asked) => database.recordedAt(...asked),
-    (...asked) => (options.isUnharmed ? traffic.fedAnywhere(...asked) : null),
+    (...asked) => (options.isFaultFree ? traffic.lastOfferedAnywhere(...asked) : null),
   );
   const questions = createQuestions();
   const spares = createSpares(ledger, trees, options.limits.spareEntriesMin);
@@ -225,7 +225,7 @@ export function createOracle(options: OracleOptions): Oracle {
     spares,
     ledger,
     traffic,
-    questions,
+    listingRequests: questions,
     trees,
     db,
     versionsOf: options.versionsOf ?? (() => 0),
@@ -259,14 +259,14 @@ export function createOracle(options: OracleOptions): Oracle {
       started,
       claimed,
       performed,
-      disturbed: (host) => ages.doubt(host),
-      forget: (...what) => ages.doubt(...what),
+      disturbed: (host) => ages.invalidate(host),
+      forget: (...what) => ages.invalidate(...what),
     },
     rest,
     problems,
     createGone(),
-    createGuests(ledger, options.isBesideOld),
-    createPlaces(options.places),
+    createGuests(ledger, options.hasLegacyPeer),
+    createPlaces(options.downloadSlots),
     traffic,
     questions,
     createPaces(options.ratesOf),
@@ -299,7 +299,7 @@ export function createOracle(options: OracleOptions): Oracle {
   function started(host: string, _: number, site?: Site): void {
     puzzled.delete(host);
     if (site?.levels === 0) puzzled.add(host);
-    ages.doubt(host);
+    ages.invalidate(host);
   }
 
   function configured({ host, event }: Step): void {
@@ -308,48 +308,48 @@ export function createOracle(options: OracleOptions): Oracle {
 
   function claimed({ host, mark }: Said): void {
     if (mark === "recovered") retention.recovered(host);
-    if (mark === "looks_again") hooks.unseen(host);
-    if (mark === "directory_added") ages.doubt(host); // the server rescans the directory, as it does at startup
+    if (mark === "looks_again") hooks.recordRescan(host);
+    if (mark === "directory_added") ages.invalidate(host); // the server rescans the directory, as it does at startup
   }
 
-  /** Runs before the admission checker, so `verdicts.fetchedAt` still returns the state before this trace event. */
-  function beforeVerdicts({ host, site, mark, fields, path, image, time }: Said): void {
+  /** Runs before the admission checker, so `verdicts.downloadingAt` still returns the state before this trace event. */
+  function beforeVerdicts({ host, server: site, mark, fields, path, image, time }: Said): void {
     judgeBlame(host, mark, fields, {
-      ofBytes: doubt || isSpoilt || traffic.hasSentReplaced(path),
-      ofDisk: disturbed.has(host) || site.isChanged || trees.hasLost(host, path),
+      hasCorruption: doubt || isSpoilt || traffic.hasSentReplaced(path),
+      hasDiskFault: disturbed.has(host) || site.isChanged || trees.hasLost(host, path),
     });
     if (mark === "problem") puzzled.add(host);
     if (mark === "recovered" && !puzzled.has(host))
-      database.recovered(site, (at, fetched) => verdicts.fetchedAt(host, at) === fetched);
+      database.recovered(site, (at, fetched) => verdicts.downloadingAt(host, at) === fetched);
     if (path === "" || image === "") return;
-    if (mark === "canary_failed") histories.failed(host, path, image);
+    if (mark === "canary_failed") histories.recordCanaryFailure(host, path, image);
     if (mark === "upload_accepted" || mark === "download_started") {
-      if (trees.shownAt(host, path).ids.length === 0 && verdicts.fetchedAt(host, path) === null)
-        retention.taken(site, path, image, time);
+      if (trees.shownAt(host, path).ids.length === 0 && verdicts.downloadingAt(host, path) === null)
+        retention.checkAccepted(site, path, image, time);
     } else if (mark === "image_removed") {
       retention.removed(site, path, image, time);
       promisesEnd(host, path);
     }
   }
 
-  function afterVerdicts({ host, site, mark, path, image, reason, time }: Said): void {
+  function afterVerdicts({ host, server: site, mark, path, image, reason, time }: Said): void {
     if (path === "" || image === "") return;
     if (mark === "download_done") {
       database.committed(site, path, image);
       ages.committed(host, path, image, time);
     }
-    if (mark === "download_aborted" && reason === CHECK_REFUSED) hooks.refused(host, path, image);
+    if (mark === "download_aborted" && reason === CHECK_REFUSED) hooks.recordRejected(host, path, image);
     if (reason === CHECK_CHANGED) changed.add(`${placeOf(host, path)} ${image}`);
-    if (mark === "download_aborted") database.givenUp(host, path, image);
+    if (mark === "download_aborted") database.recordAborted(host, path, image);
   }
 
   function performed(site: Site, call: FsCall, request: DiskRequest["kind"]): void {
     if (request === "drop_index" && call.call === "unlink" && speaks)
-      database.dropping(
+      database.checkIndexDeletion(
         site,
         call.name.slice(0, call.name.indexOf(".")),
         // The log of a Byzantine server is ignored, so we do not know whether its download has finished.
-        (path, image) => !isHostile(site.host) && verdicts.fetchedAt(site.host, path) === image,
+        (path, image) => !isHostile(site.host) && verdicts.downloadingAt(site.host, path) === image,
       );
     if (changesNames(call) && (changesImages(site, call) || !trees.isCurrent(site.host)))
       trees.review(site, false);
@@ -368,20 +368,20 @@ export function createOracle(options: OracleOptions): Oracle {
   }
 
   return {
-    readings,
+    clientReads: readings,
     hooks,
     histories,
     expectUpload: (upload) => ledger.expect(upload),
     expectCanary: (upload, steps, isFirst) => canaries.expect(upload, steps, isFirst),
-    isHalfReleased: () => canaries.hasAnyLeft(),
+    hasAbandonedFirstRelease: () => canaries.hasAnyAbandoned(),
     observe(observation) {
       ledger.note(observation);
       if (observation.kind !== "accepted") return;
       const upload = ledger.uploads.get(observation.upload);
       if (upload !== undefined && upload.key !== "stranger")
-        database.promised(observation.host, upload.path, upload.id);
+        database.recordAccepted(observation.host, upload.path, upload.id);
     },
-    expectPresent(id, host, latest) {
+    checkNotFromFuture(id, host, latest) {
       const timestamp = ledger.signed.get(id)?.timestamp ?? 0;
       if (timestamp <= latest) return;
       const ahead = Math.round((timestamp - latest) / 1000);
@@ -390,18 +390,18 @@ export function createOracle(options: OracleOptions): Oracle {
         `${host} accepted #${id}, whose timestamp is ${ahead} s beyond the limit`,
       );
     },
-    doubt() {
+    allowCorruptMessages() {
       doubt = true;
     },
     started: all("started"),
     clockSet: all("clockSet"),
     disturbed: all("disturbed"),
     performed: all("performed"),
-    untilOld: (sites) => Math.max(0, ...sites.map((site) => retention.untilOld(site))),
+    timeUntilExpiry: (sites) => Math.max(0, ...sites.map((site) => retention.timeUntilExpiry(site))),
     isCleaningHeld(sites) {
       return sites.some((site) => {
         const path = site.clean === null ? null : retention.overdue(site, clock());
-        return path !== null && verdicts.fetchedAt(site.host, path) !== null;
+        return path !== null && verdicts.downloadingAt(site.host, path) !== null;
       });
     },
     isFetchingRefused: (sites) =>
@@ -409,16 +409,16 @@ export function createOracle(options: OracleOptions): Oracle {
         .flatMap((site) => inUse(site, ledger))
         .some((site) =>
           ledger.pathsBelow(site.key).some((path) => {
-            const image = verdicts.fetchedAt(site.host, path);
+            const image = verdicts.downloadingAt(site.host, path);
             return (
               image !== null && ledger.uploadsOf(path, image).some(({ content }) => isRefused(site, content))
             );
           }),
         ),
-    cleanEnds(sites) {
+    checkAutoCleanDone(sites) {
       const time = clock();
       for (const site of sites) {
-        if (site.clean === null || retention.isHeld(site, time)) continue;
+        if (site.clean === null || retention.isSuspended(site, time)) continue;
         const path = retention.overdue(site, time);
         if (path !== null)
           throw new Violation(
@@ -431,14 +431,14 @@ export function createOracle(options: OracleOptions): Oracle {
       if (!speaks) return;
       // Take a fast path for datagrams without effects, which make up most events in an idle cluster.
       const tell = event.kind === "datagram" && effects.length === 0 ? heard : stepped;
-      tell({ host, site, event, effects, time: clock(), doubt, isHostile: isHostile(host) });
+      tell({ host, server: site, event, effects, time: clock(), mayBeCorrupt: doubt, isHostile: isHostile(host) });
     },
     said(site, mark, fields, { time, latest }) {
       if (!speaks) return;
       const { host } = site;
       const word = (name: string): string => String(fields[name] ?? "");
       const [path, image, reason] = [word("path"), word("image"), word("reason")];
-      const said = { host, site: siteAt(site, path), mark, fields, path, image, reason, time, latest, doubt };
+      const said = { host, server: siteAt(site, path), mark, fields, path, image, reason, time, latest, mayBeCorrupt: doubt };
       claims(said);
       if (!isHostile(host)) says(said);
     },
@@ -448,7 +448,7 @@ export function createOracle(options: OracleOptions): Oracle {
     listed: (host, addresses) => all("listed")(host, addresses, clock()),
     damaged(site, file) {
       isSpoilt = true;
-      damage.happened(site.host, clock());
+      damage.recordFault(site.host, clock());
       trees.damaged(site, file);
       calls.damaged(site.host);
     },
@@ -456,10 +456,10 @@ export function createOracle(options: OracleOptions): Oracle {
       isSpoilt = true;
       trees.indexDamaged(site);
     },
-    put: (site, path) => trees.put(site, path),
+    recordForeignDirectory: (site, path) => trees.recordForeignDirectory(site, path),
     forget,
     replaced(site, from) {
-      damage.happened(site.host, clock());
+      damage.recordFault(site.host, clock());
       if (from !== null) trees.copied(from, site.host); // this must precede the check of the cloned trees
       forget(site);
       retention.diskReplaced(site);
@@ -476,31 +476,31 @@ export function createOracle(options: OracleOptions): Oracle {
     convergence(circumstances) {
       // Signing an image again changes nothing in the file tree and so triggers no check. Refresh any stale results
       // first.
-      for (const site of circumstances.sites) if (!trees.isCurrent(site.host)) trees.review(site, false);
+      for (const site of circumstances.servers) if (!trees.isCurrent(site.host)) trees.review(site, false);
       return judgeConvergence(ledger, trees, retention, database, {
         ...circumstances,
-        sites: circumstances.sites.flatMap((site) => inUse(site, ledger)),
+        servers: circumstances.servers.flatMap((site) => inUse(site, ledger)),
         keepsOut: (host, path, image) =>
-          changed.has(`${placeOf(host, path)} ${image}`) || canaries.hasLeft(host, path, image),
+          changed.has(`${placeOf(host, path)} ${image}`) || canaries.hasAbandoned(host, path, image),
       });
     },
-    unfoundDamage(sites, isRegular) {
+    findUndetectedDamage(sites, isRegular) {
       for (const site of sites) {
-        const path = damage.unfound(site, isRegular);
+        const path = damage.findUndetected(site, isRegular);
         if (path !== null) return `${site.host} finished a scrub without detecting the damage in ${path}`;
       }
       return null;
     },
-    readingOf: (sites, blocks) => Math.max(0, ...sites.map((site) => damage.requestsOf(site, blocks))),
-    restBegins: (sites, time) => rest.begin(sites, time),
-    restEnds: (end) => rest.end(end),
-    wrongPage(site, keys, isSteady, page) {
+    scrubRequestsOf: (sites, blocks) => Math.max(0, ...sites.map((site) => damage.scrubRequestsOf(site, blocks))),
+    beginQuiescence: (sites, time) => rest.begin(sites, time),
+    endQuiescence: (end) => rest.end(end),
+    findStatusPageError(site, keys, isSteady, page) {
       const { host } = site;
       const paths = inUse(site, ledger).flatMap(({ key }) => ledger.pathsBelow(key));
       const imagesAt = (path: string): readonly string[] =>
         trees.shownAt(host, path).ids.flatMap((id) => ledger.signed.get(id)?.image ?? []);
       const fetched = paths.flatMap((path) => {
-        const image = verdicts.fetchedAt(host, path);
+        const image = verdicts.downloadingAt(host, path);
         return image === null ? [] : [[path, image] as const];
       });
       const shown = new Map(
@@ -510,8 +510,8 @@ export function createOracle(options: OracleOptions): Oracle {
         {
           host,
           keys: site.isChanged ? null : keys,
-          isSteady: isSteady && !site.isChanged,
-          shown,
+          isStable: isSteady && !site.isChanged,
+          served: shown,
           fetched: new Map(fetched),
         },
         page,
@@ -526,8 +526,8 @@ export function createOracle(options: OracleOptions): Oracle {
             (each) => each.levels === levelOf(path) && trees.shownAt(each.host, path).ids.length > 0,
           ),
         ),
-    unendedProblems: (host, page) => problems.unended(host, page),
-    clientsRest(waiting) {
+    unresolvedProblems: (host, page) => problems.unresolved(host, page),
+    checkClientsExited(waiting) {
       const forgotten = waiting.find((id) => ledger.isWinner(id));
       if (forgotten === undefined) return;
       const path = ledger.uploads.get(forgotten)?.path ?? "";
@@ -536,9 +536,9 @@ export function createOracle(options: OracleOptions): Oracle {
         `every server has #${forgotten} at ${path}, but its client is still waiting`,
       );
     },
-    calmEnds(servers) {
-      calm.judge(servers);
-      clients.calmEnds(servers);
+    checkFaultFreeEnd(servers) {
+      calm.checkAtEnd(servers);
+      clients.checkFaultFreeEnd(servers);
     },
   };
 }
@@ -549,7 +549,7 @@ function changesNames(call: FsCall): call is NameCall {
   return call.call === "rename" || call.call === "unlink" || call.call === "remove_directory";
 }
 
-function changesImages({ disk, root, beside = [] }: Site, call: NameCall): boolean {
+function changesImages({ disk, root, otherDirectories: beside = [] }: Site, call: NameCall): boolean {
   const changed = disk.rootOf(call.call === "rename" ? call.toDir : call.dir);
   return changed === root || beside.some((each) => each.root === changed);
 }

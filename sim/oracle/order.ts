@@ -12,7 +12,7 @@ import { Violation } from "./violation.ts";
 export type Order = Judge<"started" | "said" | "stepped">;
 
 /** A version that a server first learnt of from a listing. `listing` is the sequence number of that listing. */
-type News = { readonly path: string; readonly timestamp: number; readonly listing: number; isBegun: boolean };
+type News = { readonly path: string; readonly timestamp: number; readonly listing: number; isStarted: boolean };
 
 /** Slightly less than the five minutes by which a signature may be ahead of a server's clock. */
 const AHEAD_MS = 290_000;
@@ -42,7 +42,7 @@ export function createOrder(ledger: Ledger, trees: Pick<Trees, "shownAt">): Orde
       if (path === undefined || told.has(path)) continue;
       const isNew = !known.has(placeOf(host, path)) && trees.shownAt(host, path).ids.length === 0;
       if (isNew && timestamp < wall() + AHEAD_MS)
-        told.set(path, { path, timestamp, listing: listings, isBegun: false });
+        told.set(path, { path, timestamp, listing: listings, isStarted: false });
     }
   }
 
@@ -65,10 +65,10 @@ export function createOrder(ledger: Ledger, trees: Pick<Trees, "shownAt">): Orde
     const [path, , timestamp] = signed as readonly Plain[];
     const told = news.get(host);
     const each = typeof path === "string" ? told?.get(path) : undefined;
-    if (told === undefined || each === undefined || each.isBegun || each.timestamp !== timestamp) return;
-    each.isBegun = true;
+    if (told === undefined || each === undefined || each.isStarted || each.timestamp !== timestamp) return;
+    each.isStarted = true;
     for (const other of told.values()) {
-      if (other.listing !== each.listing || !other.isBegun || other.timestamp >= each.timestamp) continue;
+      if (other.listing !== each.listing || !other.isStarted || other.timestamp >= each.timestamp) continue;
       if ([other, each].some((one) => known.has(placeOf(host, one.path)))) continue;
       throw new Violation(
         "newest_late",
@@ -79,7 +79,7 @@ export function createOrder(ledger: Ledger, trees: Pick<Trees, "shownAt">): Orde
 
   /** Exempts a path from the check if the server accepts or downloads it for a reason other than a listing. */
   function takes(host: string, path: string): void {
-    if (news.get(host)?.get(path)?.isBegun !== true) known.add(placeOf(host, path));
+    if (news.get(host)?.get(path)?.isStarted !== true) known.add(placeOf(host, path));
   }
 
   return {
@@ -89,7 +89,7 @@ export function createOrder(ledger: Ledger, trees: Pick<Trees, "shownAt">): Orde
     said({ host, mark, path }) {
       if (mark === "upload_accepted" || mark === "download_started") takes(host, path);
     },
-    stepped({ host, site, event, effects, doubt, isHostile }) {
+    stepped({ host, server: site, event, effects, mayBeCorrupt: doubt, isHostile }) {
       // Skip servers with auto-clean, where the decision to download an image depends on the other images.
       if (site?.clean !== null || doubt || isHostile) return;
       if (event.kind === "frame") {

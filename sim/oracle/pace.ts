@@ -17,7 +17,7 @@ type Ways = {
   readonly sent: Moved[];
   readonly received: Moved[];
   /** Send time of each request, by connection and request ID. */
-  readonly asked: Map<string, number>;
+  readonly requestTimes: Map<string, number>;
 };
 
 /** Burst allowance as a fraction of the per-second limit. It includes a margin for fast clocks. */
@@ -30,7 +30,7 @@ export function createPaces(ratesOf: (host: string) => Rates | undefined): Paces
   const all = new Map<string, Ways>();
 
   function waysOf(host: string): Ways {
-    const ways = all.get(host) ?? { sent: [], received: [], asked: new Map() };
+    const ways = all.get(host) ?? { sent: [], received: [], requestTimes: new Map() };
     all.set(host, ways);
     return ways;
   }
@@ -50,7 +50,7 @@ export function createPaces(ratesOf: (host: string) => Rates | undefined): Paces
       const rates = isHostile ? undefined : ratesOf(host);
       if (rates === undefined || (rates.uploadRate === null && rates.downloadRate === null)) return;
       const { uploadRate, downloadRate } = rates;
-      const { sent, received, asked } = waysOf(host);
+      const { sent, received, requestTimes: asked } = waysOf(host);
       if (event.kind === "frame" && downloadRate !== null) {
         const frame = readFrame(event.bytes);
         const since = frame?.kind === "response" ? asked.get(`${event.conn} ${frame.id}`) : undefined;

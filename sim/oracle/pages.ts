@@ -10,11 +10,11 @@ import type { Metric } from "../../kernel/status.ts";
 export type Truth = {
   readonly host: string;
   /** By path: the images that the tree on disk matches. The list is empty if there is no tree. */
-  readonly shown: ReadonlyMap<string, readonly string[]>;
+  readonly served: ReadonlyMap<string, readonly string[]>;
   /** By path: the image that the server is downloading. */
   readonly fetched: ReadonlyMap<string, string>;
   /** True if no operation is modifying the server's disk. */
-  readonly isSteady: boolean;
+  readonly isStable: boolean;
   /**
    * The configured directory keys, or null after a configuration change, because a new directory is scanned before it
    * is served.
@@ -26,7 +26,7 @@ export type Pages = (path: string) => unknown;
 
 /** Describes the first error on a server's status pages, or returns null if they are correct. */
 export function wrongOnPages(truth: Truth, page: Pages): string | null {
-  const { host, shown, fetched, isSteady, keys } = truth;
+  const { host, served: shown, fetched, isStable: isSteady, keys } = truth;
   const downloading = membersIn(page("/downloading/"));
   for (const [path, member] of downloading) {
     const [image, expected] = [textIn(member, "image_id"), fetched.get(path)];

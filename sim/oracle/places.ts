@@ -9,7 +9,7 @@ import { Violation } from "./violation.ts";
 
 export type PlaceLimits = {
   /** Maximum number of concurrent downloads per base directory. */
-  readonly ofBaseMax: number;
+  readonly perBaseMax: number;
   /** A download releases its slot after this many milliseconds without receiving a block. */
   readonly idleMs: number;
 };
@@ -22,7 +22,7 @@ const SHARE = 0.9;
 /** Time that a slow disk needs to write an upload record, in virtual microseconds. */
 const STORING = 2_000 * MILLISECOND;
 
-export function createPlaces({ ofBaseMax, idleMs }: PlaceLimits): Places {
+export function createPlaces({ perBaseMax: ofBaseMax, idleMs }: PlaceLimits): Places {
   /** By server and path: the time at which a download from peers took its slot. */
   const taken = new Map<string, Map<string, number>>();
   const news = new Set<string>();

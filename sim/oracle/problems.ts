@@ -7,7 +7,7 @@ import { Violation } from "./violation.ts";
 
 export type Problems = Judge<"started" | "said"> & {
   /** Returns the problems that have left the status page but are not yet logged as resolved, which may take a while. */
-  unended(host: string, page: readonly string[]): readonly string[];
+  unresolved(host: string, page: readonly string[]): readonly string[];
 };
 
 export function createProblems(): Problems {
@@ -34,7 +34,7 @@ export function createProblems(): Problems {
       else problems.set(about, new Set([...(texts ?? []), what]));
       open.set(host, problems);
     },
-    unended(host, page) {
+    unresolved(host, page) {
       const told = [...ofHost(host).keys()];
       const silent = page.find((about) => !told.includes(about));
       if (silent !== undefined)

@@ -14,9 +14,9 @@ export type Questions = Judge<"started" | "stepped"> & {
   /**
    * Returns the digest that a server last gossiped for a base directory, or null if its recent packets contain none.
    */
-  lastSaid(host: string, base: string): Said | null;
+  lastDigest(host: string, base: string): Said | null;
   /** Describes the first redundant listing request, or returns null if there was none. */
-  needless(): string | null;
+  redundantRequest(): string | null;
 };
 
 /** A digest in hex, and the time at which the server started gossiping it. */
@@ -66,8 +66,8 @@ export function createQuestions(): Questions {
       if (event.kind === "datagram") judge(host, event.bytes, effects);
       note(host, effects, time);
     },
-    lastSaid,
-    needless: () => needless,
+    lastDigest: lastSaid,
+    redundantRequest: () => needless,
   };
 }
 

@@ -23,8 +23,8 @@ export type Readings = {
    * Returns true if the server has an intact image at the path, and has had an image there since shortly before
    * `since`.
    */
-  isWhole(site: Site, path: string, since: number): boolean;
-  /** Like `isWhole`, but also requires every upload that matches the tree to satisfy `isWanted`. */
+  isIntact(site: Site, path: string, since: number): boolean;
+  /** Like `isIntact`, but also requires every upload that matches the tree to satisfy `isWanted`. */
   has(site: Site, path: string, since: number, isWanted: (content: Content) => boolean): boolean;
   /** Returns the uploaded content of an image, or null if no client uploaded it. */
   contentOf(path: string, image: string): Content | null;
@@ -61,7 +61,7 @@ export type Read = {
   /** For a read of the whole image, the copy on the client's disk. */
   readonly copy: Subtree | null;
   /** True if a Byzantine server may have sent an older version, so the result is constrained only by signatures. */
-  readonly isLiedTo: boolean;
+  readonly hasByzantineSource: boolean;
 };
 
 export type Survey = Pick<Read, "client" | "verb" | "since"> & {
@@ -121,8 +121,8 @@ export function createReadings(ledger: Ledger, trees: Trees): Readings {
       if (ids.length === 0) begun.delete(place);
       else if (!begun.has(place)) begun.set(place, time);
     },
-    isWhole({ host }, path, since) {
-      const { ids, spoilt } = trees.shownAt(host, path);
+    isIntact({ host }, path, since) {
+      const { ids, isCorrupted: spoilt } = trees.shownAt(host, path);
       const from = begun.get(placeOf(host, path)) ?? Infinity;
       return (
         ids.length > 0 &&
@@ -133,7 +133,7 @@ export function createReadings(ledger: Ledger, trees: Trees): Readings {
       );
     },
     has(site, path, since, isWanted) {
-      if (!this.isWhole(site, path, since)) return false;
+      if (!this.isIntact(site, path, since)) return false;
       return trees.shownAt(site.host, path).ids.every((id) => {
         const content = ledger.uploads.get(id)?.content;
         return content !== undefined && isWanted(content);
@@ -141,7 +141,7 @@ export function createReadings(ledger: Ledger, trees: Trees): Readings {
     },
     contentOf: (path, image) => ledger.uploadsOf(path, image)[0]?.content ?? null,
     signed(client, site, path, timestamp, time, counts) {
-      if (!this.isWhole(site, path, time - ASKED) || !isSettled(site.host, path, time - ASKED)) return;
+      if (!this.isIntact(site, path, time - ASKED) || !isSettled(site.host, path, time - ASKED)) return;
       const there = ledger.versionOf(trees.shownAt(site.host, path).ids);
       if (there !== null && there.timestamp >= timestamp && counts(there.timestamp))
         throw new Violation(
@@ -187,7 +187,7 @@ export function createReadings(ledger: Ledger, trees: Trees): Readings {
       for (const host of [...steady, ...behindRelay])
         if (!named.has(host)) throw new Violation("wrong_survey", `the survey of ${client} omits ${host}`);
     },
-    read({ client, verb, since, copy, isLiedTo }, reading) {
+    read({ client, verb, since, copy, hasByzantineSource: isLiedTo }, reading) {
       const { path, wanted } = verb;
       if (wanted === "servers") return;
       const versions = versionsSince(path, since - LATE);

@@ -12,9 +12,9 @@ import { Violation } from "./violation.ts";
 
 export type SentFrame = { readonly conn: number; readonly frame: Frame };
 
-/** `content` identifies the bytes, and `place` their position in the image. */
-type RequestedBlock = { readonly content: string | Uint8Array; readonly place: string | number };
-type Requests = { readonly place: RequestedBlock["place"]; readonly conns: Set<number> };
+/** `content` identifies the bytes, and `position` their position in the image. */
+type RequestedBlock = { readonly content: string | Uint8Array; readonly position: string | number };
+type Requests = { readonly position: RequestedBlock["position"]; readonly conns: Set<number> };
 
 /** @param shared  interns a byte array, so that equal contents are the same object */
 export function judgeRepeats(
@@ -30,9 +30,9 @@ export function judgeRepeats(
     const [path, blocks] = type === "GetBlock" ? one(body) : type === "GetBlocks" ? many(body) : ["", []];
     const before = asked.get(path) ?? new Map<RequestedBlock["content"], Requests>();
     asked.set(path, before);
-    for (const { content, place } of blocks) {
-      const requests = before.get(content) ?? { place, conns: new Set() };
-      if (requests.place !== place || requests.conns.has(conn))
+    for (const { content, position: place } of blocks) {
+      const requests = before.get(content) ?? { position: place, conns: new Set() };
+      if (requests.position !== place || requests.conns.has(conn))
         throw new Violation("sent_twice", `${host} requested the same block of ${path} twice`);
       requests.conns.add(conn);
       before.set(content, requests);
@@ -50,7 +50,7 @@ export function judgeRepeats(
     const places = Array.from({ length: numbers.length / 4 }, (_, at) => view.getUint32(4 * at));
     const blocks = places.flatMap((place) => {
       const block = all[place];
-      return block === undefined ? [] : [{ content: shared(block), place }];
+      return block === undefined ? [] : [{ content: shared(block), position: place }];
     });
     return [`${path} ${toHex(image)}`, blocks];
   }
@@ -62,6 +62,6 @@ function one(body: Plain): readonly [string, readonly RequestedBlock[]] {
   if (!Array.isArray(hint) || !(hash instanceof Uint8Array)) return ["", []];
   const [path, ...place] = hint as readonly Plain[];
   return typeof path === "string"
-    ? [path, [{ content: toHex(hash), place: JSON.stringify(place) }]]
+    ? [path, [{ content: toHex(hash), position: JSON.stringify(place) }]]
     : ["", []];
 }

@@ -21,7 +21,7 @@ export type Rest = Judge<"started" | "claimed" | "disturbed"> & {
 };
 
 export type RestEnd = {
-  readonly sites: readonly Site[];
+  readonly checkedServers: readonly Site[];
   readonly time: number;
   /** The gossip interval in virtual microseconds, and the number of peers that a server gossips to in each round. */
   readonly round: number;
@@ -39,7 +39,7 @@ export type RestEnd = {
    * Returns the number of listed peers that never respond because their own peer files omit this server. It keeps
    * sending greetings to them.
    */
-  readonly unheard: (host: string) => number;
+  readonly unresponsivePeers: (host: string) => number;
 };
 
 /** Number of listing requests allowed in an idle cluster, because delayed gossip can still trigger some. */
@@ -53,7 +53,7 @@ const SPREAD_WITHIN = 15 * SECOND; // a lost request is retried after ten second
 export type RestOptions = {
   readonly ledger: Ledger;
   readonly traffic: Traffic;
-  readonly questions: Questions;
+  readonly listingRequests: Questions;
   readonly trees: Pick<Trees, "hasLost" | "isDamaged" | "isReadable" | "shownAt">;
   readonly spares: Pick<Spares, "staying">;
   readonly db: RootName;
@@ -61,7 +61,7 @@ export type RestOptions = {
   readonly versionsOf: (host: string) => number;
 };
 
-export function createRest({ ledger, traffic, questions, trees, spares, db, versionsOf }: RestOptions): Rest {
+export function createRest({ ledger, traffic, listingRequests: questions, trees, spares, db, versionsOf }: RestOptions): Rest {
   const untidy = new Set<string>();
   /**
    * Servers on which a disk call has ever failed. A tree that a failed commit left without a state file is preserved as
@@ -85,7 +85,7 @@ export function createRest({ ledger, traffic, questions, trees, spares, db, vers
     const { isDamaged } = trees;
     const presentAt = (each: string, path: string): readonly string[] =>
       trees.shownAt(each, path).ids.flatMap((id) => ledger.signed.get(id)?.image ?? []);
-    const kept = keptTrees(site, { ledger, db, most: versionsOf(host), presentAt, isDamaged });
+    const kept = keptTrees(site, { ledger, db, limit: versionsOf(host), presentAt, isDamaged });
     const spared = spares.staying(site, kept);
     for (const each of [root, db]) {
       const tree = disk.tree(each);
@@ -111,7 +111,7 @@ export function createRest({ ledger, traffic, questions, trees, spares, db, vers
       const said = new Map<string, string>();
       let since = 0;
       for (const { host } of sites) {
-        const last = questions.lastSaid(host, base);
+        const last = questions.lastDigest(host, base);
         if (last === null) continue;
         said.set(last.digest, host);
         since = Math.max(since, last.since);
@@ -125,11 +125,11 @@ export function createRest({ ledger, traffic, questions, trees, spares, db, vers
   /** Checks that a server has repaired each damaged image that it detected, if a peer has an intact copy. */
   function checkMended(sites: readonly Site[], now: number): void {
     for (const { host, path, time } of foundAt.values()) {
-      const { ids, spoilt } = trees.shownAt(host, path);
+      const { ids, isCorrupted: spoilt } = trees.shownAt(host, path);
       if (!spoilt || now - time < MENDED_WITHIN || !sites.some((site) => site.host === host)) continue;
       const isWhole = sites.some((site) => {
         const there = trees.shownAt(site.host, path);
-        return !there.spoilt && trees.isReadable(site.host) && there.ids.some((id) => ids.includes(id));
+        return !there.isCorrupted && trees.isReadable(site.host) && there.ids.some((id) => ids.includes(id));
       });
       if (isWhole)
         throw new Violation("not_converged", `${host} detected damage in ${path}, but did not repair it`);
@@ -165,7 +165,7 @@ export function createRest({ ledger, traffic, questions, trees, spares, db, vers
       fetched.clear();
       for (const { host } of sites) sentBefore.set(host, traffic.datagrams(host));
     },
-    end({ sites, time, round, fanout: peers, servers, awaited, paths, unheard }) {
+    end({ checkedServers: sites, time, round, fanout: peers, servers, awaited, paths, unresponsivePeers: unheard }) {
       checkSaid(
         sites.filter(({ host }) => unheard(host) === 0),
         time,
@@ -189,7 +189,7 @@ export function createRest({ ledger, traffic, questions, trees, spares, db, vers
           ANSWERS_MAX * Math.max(1, paths);
         if (packets > most)
           throw new Violation("not_at_rest", `${host} sent ${packets} datagrams in ${rounds} rounds`);
-        const waiting = traffic.unanswered(host);
+        const waiting = traffic.oldestPendingRequest(host);
         if (waiting !== null && time - waiting.since > ANSWERED_WITHIN)
           throw new Violation(
             "wrong_answer",

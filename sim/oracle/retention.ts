@@ -42,7 +42,7 @@ export type Retention = Judge<
   /** Returns true if the image that has disappeared from a path was legitimately removed by auto-clean. */
   isRemoval(site: Site, path: string, ids: readonly number[]): boolean;
   /** Checks an image that a server accepts at an empty path: the path's tombstone must not cover it. */
-  taken(site: Site, path: string, image: string, time: number): void;
+  checkAccepted(site: Site, path: string, image: string, time: number): void;
   /** Records that a server has logged the removal of an image. */
   removed(site: Site, path: string, image: string, time: number): void;
   /** Returns true if the server has removed this version, or a newer one, from the path. */
@@ -56,9 +56,9 @@ export type Retention = Judge<
   /** Returns the path of an image that auto-clean should have removed by now, or null. */
   overdue(site: Site, time: number): string | null;
   /** Returns the microseconds until no image is recent enough for auto-clean to retain it on this server. */
-  untilOld(site: Site): number;
+  timeUntilExpiry(site: Site): number;
   /** Returns true if auto-clean may currently be suspended on this server. */
-  isHeld(site: Site, time: number): boolean;
+  isSuspended(site: Site, time: number): boolean;
 };
 
 type Change = { readonly time: number; readonly path: string; readonly ids: readonly number[] };
@@ -86,7 +86,7 @@ type Life = {
   /** True if a keep list is configured. */
   hasList: boolean;
   /** The directory's root and `num-levels`, or null while the directory is not configured. */
-  place: string | null;
+  layout: string | null;
 };
 
 /**
@@ -145,7 +145,7 @@ export function createRetention(ledger: Ledger, ages: Ages, db: RootName): Reten
    * certainly knows it.
    */
   function youngest(host: string, path: string, image: string, time: number): number {
-    return ages.firstAt(host, path, image, time - LOOK) ?? Math.max(...signings(path, image));
+    return ages.firstSignedAt(host, path, image, time - LOOK) ?? Math.max(...signings(path, image));
   }
 
   function imagesOf(ids: readonly number[]): readonly string[] {
@@ -328,7 +328,7 @@ export function createRetention(ledger: Ledger, ages: Ages, db: RootName): Reten
         lists: [],
         hadNames: hadNamesBefore(site, db),
         hasList: site.clean?.list === true,
-        place: site.levels === 0 ? null : `${site.root} ${site.levels}`,
+        layout: site.levels === 0 ? null : `${site.root} ${site.levels}`,
         ranUntil,
         ...start,
       });
@@ -362,7 +362,7 @@ export function createRetention(ledger: Ledger, ages: Ages, db: RootName): Reten
     clockSet(host, ms, time) {
       steps.set(host, [...(steps.get(host) ?? []), { time, ms }]);
     },
-    stepped({ site, event, effects, time }) {
+    stepped({ server: site, event, effects, time }) {
       if (site === undefined || site.clean === null) return;
       const life = lives.get(site.host);
       if (event.kind === "disk_done" && event.result.ok && event.result.value.kind === "recovered")
@@ -383,9 +383,9 @@ export function createRetention(ledger: Ledger, ages: Ages, db: RootName): Reten
       const own = directories.find(({ key }) => key === KEY);
       const hasList = own?.keepListFile !== null;
       const place = own === undefined ? null : `${own.root} ${own.numLevels}`;
-      if (life !== undefined && life.place !== place) {
+      if (life !== undefined && life.layout !== place) {
         // Removing or moving the directory ends the grace period of its earlier keep lists, as a restart does.
-        life.place = place;
+        life.layout = place;
         life.hadNames ||= life.lists.some((list) => !isEmpty(list));
         life.lists.length = 0;
       }
@@ -411,7 +411,7 @@ export function createRetention(ledger: Ledger, ages: Ages, db: RootName): Reten
       if (version?.image === image) note(host, path, version);
       if (stolen.delete(placeOf(host, path))) shows(host, path, [], time);
     },
-    taken({ host }, path, image, time) {
+    checkAccepted({ host }, path, image, time) {
       const floor = floors.get(placeOf(host, path));
       const offers = ledger.uploadsOf(path, image).flatMap(({ id }) => ledger.signed.get(id) ?? []);
       if (floor === undefined || offers.length === 0) return;
@@ -438,11 +438,11 @@ export function createRetention(ledger: Ledger, ages: Ages, db: RootName): Reten
       }
       return null;
     },
-    untilOld({ clean, wall }) {
+    timeUntilExpiry({ clean, wall }) {
       const latest = Math.max(0, ...[...ledger.signed.values()].map(({ timestamp }) => timestamp));
       return (latest - wall()) * 1000 + (clean?.recent ?? 0) + 2 * SECOND;
     },
-    isHeld({ host, clean, wall }, time) {
+    isSuspended({ host, clean, wall }, time) {
       const life = lives.get(host);
       // The clock may only just have passed the last-run time, so allow two more retention passes.
       if (life !== undefined && life.behind > 59_000 && wall() < (life.ranUntil ?? 0) + LOOKS / 1_000)

@@ -33,14 +33,14 @@ type Known = {
   security: Security;
   refused: number;
   /** Encrypted datagrams that the server has trusted, by the sender's incarnation and counter. */
-  readonly believed: Set<string>;
+  readonly trusted: Set<string>;
   /** The addresses in the server's peer file, and those among them that have authenticated with a cluster key. */
   listed: ReadonlySet<string>;
-  readonly proved: Set<string>;
+  readonly authenticated: Set<string>;
   /** True if the server has sent a TLS request to a peer since it started. */
-  hasAsked: boolean;
+  hasQueriedPeer: boolean;
   /** True if the server has received a datagram from a server in another mode, or a status page that may reveal one. */
-  hasMetOther: boolean;
+  hasSeenOtherMode: boolean;
   /** Authenticated connections that are open, and that the server has not asked to close. */
   readonly proofs: Map<ConnId, Proof>;
 };
@@ -62,11 +62,11 @@ export function createSecrecy({ isAt, isHostile }: SecrecyOptions): Secrecy {
       startedAt: 0,
       security: OPEN,
       refused: 0,
-      believed: new Set(),
+      trusted: new Set(),
       listed: new Set(),
-      proved: new Set(),
-      hasAsked: false,
-      hasMetOther: false,
+      authenticated: new Set(),
+      hasQueriedPeer: false,
+      hasSeenOtherMode: false,
       proofs: new Map(),
     };
     servers.set(host, made);
@@ -92,9 +92,9 @@ export function createSecrecy({ isAt, isHostile }: SecrecyOptions): Secrecy {
         `${host} is unencrypted, but trusted the closed server ${origin.host}`,
       );
     const name = `${seal.run} ${seal.count}`;
-    if (known.believed.has(name)) return wrong(`of ${origin.host} a second time`);
-    known.believed.add(name);
-    if (known.listed.has(from)) known.proved.add(from);
+    if (known.trusted.has(name)) return wrong(`of ${origin.host} a second time`);
+    known.trusted.add(name);
+    if (known.listed.has(from)) known.authenticated.add(from);
   }
 
   function heard(
@@ -105,7 +105,7 @@ export function createSecrecy({ isAt, isHostile }: SecrecyOptions): Secrecy {
   ): Event {
     const { from, seal, bytes } = event;
     if (seal === undefined) {
-      if (mode === "closed" || known.proved.has(from))
+      if (mode === "closed" || known.authenticated.has(from))
         throw new Violation("deceived", `${host} trusted an unencrypted datagram from ${from}`);
       return event;
     }
@@ -127,10 +127,10 @@ export function createSecrecy({ isAt, isHostile }: SecrecyOptions): Secrecy {
       if (event.kind === "security_changed") known.security = event.security;
       const { security } = known;
       // A reload discards the record of which peers have authenticated.
-      if (event.kind === "config_changed") known.proved.clear();
+      if (event.kind === "config_changed") known.authenticated.clear();
       if (event.kind === "peers_resolved") known.listed = new Set(event.peers.map(({ address }) => address));
-      for (const address of known.proved)
-        if (security.mode === "open" || !known.listed.has(address)) known.proved.delete(address);
+      for (const address of known.authenticated)
+        if (security.mode === "open" || !known.listed.has(address)) known.authenticated.delete(address);
       const hasRefused = count > known.refused || !isRunning;
       known.refused = count;
       if (security.mode === "open") return { event, effects };
@@ -174,19 +174,19 @@ function judgeProofs(host: string, { proofs, security }: Known, { event, effects
 function judgeModes(host: string, known: Known, { event, effects }: Said): void {
   const { follows, mode } = known.security;
   if (event.kind === "datagram")
-    known.hasMetOther ||= event.seal === undefined || originOf(event.seal)?.mode !== mode;
-  known.hasMetOther ||= event.kind === "security_changed" || (follows === true && event.kind === "http_got");
+    known.hasSeenOtherMode ||= event.seal === undefined || originOf(event.seal)?.mode !== mode;
+  known.hasSeenOtherMode ||= event.kind === "security_changed" || (follows === true && event.kind === "http_got");
   for (const effect of effects) {
     const isBlame =
       effect.kind === "trace" && effect.mark === "problem" && effect.fields["about"] === "modes";
-    if (isBlame && !known.hasMetOther)
+    if (isBlame && !known.hasSeenOtherMode)
       throw new Violation(
         "falsely_blamed",
         `${host} reports a mode mismatch, but has only seen its own mode`,
       );
-    known.hasAsked ||= effect.kind === "http_get" && effect.tls === true;
+    known.hasQueriedPeer ||= effect.kind === "http_get" && effect.tls === true;
     const isPlain = effect.kind === "ready" || (effect.kind === "send_datagram" && effect.sealed !== true);
-    if (follows === true && isPlain && known.listed.size > 0 && !known.hasAsked)
+    if (follows === true && isPlain && known.listed.size > 0 && !known.hasQueriedPeer)
       throw new Violation(
         "cluster_opened",
         `${host} is new, and sent unencrypted traffic before it queried its peers' mode`,
@@ -204,7 +204,7 @@ function inPlain(host: string, known: Known, { mode }: Security, effect: Effect)
     return [effect];
   const to = effect.kind === "send_datagram" ? effect.to : effect.address;
   const isSafe = effect.kind === "send_datagram" ? effect.sealed === true : effect.tls === true;
-  if (!isSafe && (mode === "closed" || known.proved.has(to)))
+  if (!isSafe && (mode === "closed" || known.authenticated.has(to)))
     throw new Violation("spoke_plainly", `${host} attempted an unencrypted ${effect.kind} to ${to}`);
   if (effect.kind !== "send_datagram" || !isSafe) return [effect];
   const packet = packetIn(effect.bytes);

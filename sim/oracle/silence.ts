@@ -16,16 +16,16 @@ type Known = {
   readonly since: Map<string, number>;
   /** The machine ID last seen at each address, and the time at which each machine was last seen. */
   readonly machineAt: Map<string, string>;
-  readonly heardAt: Map<string, number>;
+  readonly lastSeenAt: Map<string, number>;
   /** Unlisted addresses that have answered a challenge. The server must ignore datagrams from other unlisted addresses. */
   readonly verified: Set<string>;
-  /** Like `heardAt`, but only for datagrams from listed or verified addresses. */
+  /** Like `lastSeenAt`, but only for datagrams from listed or verified addresses. */
   readonly acceptedAt: Map<string, number>;
   /** Addresses exempt from the check, because their machine ID has changed, is duplicated, or is the server's own. */
-  readonly changed: Set<string>;
-  readonly told: Set<string>;
+  readonly exempt: Set<string>;
+  readonly reported: Set<string>;
   /** The server's own machine ID, taken from the packets that it sends. */
-  own: string | null;
+  ownMachine: string | null;
   lastStep: number;
 };
 
@@ -57,19 +57,19 @@ export function createSilence(): Silence {
     const made: Known = {
       since: new Map(),
       machineAt: new Map(),
-      heardAt: new Map(),
+      lastSeenAt: new Map(),
       verified: new Set(),
       acceptedAt: new Map(),
-      changed: new Set(),
-      told: new Set(),
-      own: null,
+      exempt: new Set(),
+      reported: new Set(),
+      ownMachine: null,
       lastStep: 0,
     };
     servers.set(host, made);
     return made;
   }
 
-  function heardAt(known: Known, address: string, times = known.heardAt): number {
+  function heardAt(known: Known, address: string, times = known.lastSeenAt): number {
     const machine = known.machineAt.get(address);
     return machine === undefined ? -Infinity : (times.get(machine) ?? -Infinity);
   }
@@ -87,24 +87,24 @@ export function createSilence(): Silence {
       for (const address of since.keys()) if (!addresses.includes(address)) since.delete(address);
       for (const address of addresses) if (!since.has(address)) since.set(address, time);
     },
-    stepped({ host, event, effects, time, doubt: isDoubted, isHostile }) {
+    stepped({ host, event, effects, time, mayBeCorrupt: isDoubted, isHostile }) {
       const doubt = isDoubted || isHostile;
       const known = knownOf(host);
       for (const effect of effects) {
         if (effect.kind !== "send_datagram") continue;
-        known.own ??= machineIn(effect.bytes);
+        known.ownMachine ??= machineIn(effect.bytes);
       }
       if (event.kind === "datagram") {
         const machine = machineIn(event.bytes);
         // The packet is from the server itself or from its clone.
-        if (machine === known.own) known.changed.add(event.from);
+        if (machine === known.ownMachine) known.exempt.add(event.from);
         const before = known.machineAt.get(event.from);
-        if (before !== undefined && before !== machine) known.changed.add(event.from);
+        if (before !== undefined && before !== machine) known.exempt.add(event.from);
         for (const [address, each] of known.machineAt)
           if (each === machine && address !== event.from && known.since.has(event.from))
-            for (const one of [address, event.from]) known.changed.add(one);
+            for (const one of [address, event.from]) known.exempt.add(one);
         known.machineAt.set(event.from, machine);
-        known.heardAt.set(machine, time);
+        known.lastSeenAt.set(machine, time);
         const isKnown = known.since.has(event.from) || known.verified.has(event.from);
         if (!isKnown && answersChallenge(event.bytes)) known.verified.add(event.from);
         if (isKnown || known.verified.has(event.from)) known.acceptedAt.set(machine, time);
@@ -113,9 +113,9 @@ export function createSilence(): Silence {
       if (time - known.lastStep > PAUSE)
         for (const address of known.since.keys()) known.since.set(address, time);
       known.lastStep = time;
-      if (doubt || known.told.has(NETWORK)) return;
+      if (doubt || known.reported.has(NETWORK)) return;
       for (const [address, since] of known.since) {
-        if (time - since < TOLD_WITHIN || known.told.has(address) || known.changed.has(address)) continue;
+        if (time - since < TOLD_WITHIN || known.reported.has(address) || known.exempt.has(address)) continue;
         if (!known.machineAt.has(address)) continue; // the server's own address, or a peer whose datagrams never arrive
         if (time - heardAt(known, address) >= TOLD_WITHIN)
           throw new Violation(
@@ -124,25 +124,25 @@ export function createSilence(): Silence {
           );
       }
     },
-    said({ host, mark, fields, time, doubt }) {
+    said({ host, mark, fields, time, mayBeCorrupt: doubt }) {
       const [about, what] = [String(fields["about"] ?? ""), String(fields["what"] ?? "")];
       const known = knownOf(host);
       if (about === NETWORK && mark === "problem" && !what.includes(CLOSED)) {
-        known.told.add(NETWORK);
-        const others = [...known.since.keys()].filter((each) => !known.changed.has(each));
+        known.reported.add(NETWORK);
+        const others = [...known.since.keys()].filter((each) => !known.exempt.has(each));
         if (!doubt && others.some((each) => time - heardAt(known, each, known.acceptedAt) < ASKED))
           throw new Violation(
             "silence_untold",
             `${host} reports all peers as unreachable, but receives datagrams from one`,
           );
-      } else if (about === NETWORK && known.told.delete(NETWORK))
+      } else if (about === NETWORK && known.reported.delete(NETWORK))
         for (const address of known.since.keys()) known.since.set(address, time); // the server probes every peer again
       if (!about.startsWith(ABOUT)) return;
       const address = about.slice(ABOUT.length);
-      if (mark === "problem_over") known.told.delete(address);
+      if (mark === "problem_over") known.reported.delete(address);
       if (mark !== "problem") return;
-      known.told.add(address);
-      if (doubt || known.changed.has(address)) return;
+      known.reported.add(address);
+      if (doubt || known.exempt.has(address)) return;
       // A peer that has only ever sent from a second address cannot be matched to its listed one.
       const senders = known.machineAt.has(address) ? [address] : [...known.verified];
       const isHeard = senders.some((each) => time - heardAt(known, each) < HEARD);

@@ -61,7 +61,7 @@ export function createSpares(ledger: Ledger, trees: Pick<Trees, "shownAt">, entr
 }
 
 function judgeFolders(place: string, folders: Past, subtree: Subtree, content: Content): void {
-  for (const [name, inode] of subtree.folders) {
+  for (const [name, inode] of subtree.directories) {
     const prefix = name === "" ? "" : `${name}/`;
     const before = folders.get(inode);
     folders.set(inode, { content, prefix });

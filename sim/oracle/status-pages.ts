@@ -29,11 +29,11 @@ const CLAIMS: Readonly<Record<string, (page: Json) => readonly Claim[]>> = {
 export function judgePages(
   host: Host,
   bases: readonly string[],
-  { readings }: Oracle,
+  { clientReads: readings }: Oracle,
   isDamaged: boolean,
 ): void {
   const read = (path: string): Json => {
-    const body = host.station.ear.page(path);
+    const body = host.station.handler.page(path);
     if (body === null) throw new Violation("wrong_page", `${host.name} does not serve the endpoint ${path}`);
     return JSON.parse(utf8Decode(body) ?? "") as Json;
   };
@@ -56,7 +56,7 @@ export function judgePages(
     // Percent-encode the first letter, because a client may encode any character of a URL.
     const name = `/list-dir/%${base.charCodeAt(1).toString(16)}${base.slice(2)}/`;
     // The disk may hold images in a directory that the server does not currently serve.
-    if (host.station.ear.page(name) === null) continue;
+    if (host.station.handler.page(name) === null) continue;
     const page = read(name);
     const claims = membersOf(page).map(
       ([name, entry]): Claim => [`${base}/${name}`, imageIn(entry, "image")],
@@ -72,14 +72,14 @@ export function judgePages(
 function judgeUsers(host: Host, pages: readonly string[]): void {
   const state = host.inspect() as NodeState | null;
   if (state?.config.security.mode !== "closed") return;
-  const { master, named } = state.trust.keys;
+  const { master, named } = state.auth.keys;
   const own = (state.directories.wanted ?? state.config.directories).map(({ key }) => key);
   for (const [keys, readable] of [
     [master, own],
     [[...named.values()].flat(), []],
   ] as const) {
     for (const page of pages) {
-      const text = utf8Decode(host.station.ear.page(page, { by: "user", keys }) ?? new Uint8Array()) ?? "";
+      const text = utf8Decode(host.station.handler.page(page, { by: "user", keys }) ?? new Uint8Array()) ?? "";
       const name = text.match(/beside-\d+-(long)+/g)?.find((each) => !readable.some((key) => key === each));
       if (name !== undefined)
         throw new Violation(

@@ -26,11 +26,11 @@ export type Traffic = Judge<"listed" | "started" | "stepped"> & {
    * Returns the last time (virtual microseconds) at which a client offering the image was connected to the server, or
    * -Infinity if never.
    */
-  fedAt(host: string, image: string, time: number): number;
+  lastOfferedAt(host: string, image: string, time: number): number;
   /** Returns the last time at which a client offering the image was connected to any server. */
-  fedAnywhere(image: string, time: number): number;
+  lastOfferedAnywhere(image: string, time: number): number;
   /** Returns the type and arrival time of the oldest request that a server has not responded to. */
-  unanswered(host: string): { readonly type: string; readonly since: number } | null;
+  oldestPendingRequest(host: string): { readonly type: string; readonly since: number } | null;
 };
 
 export type TrafficOptions = {
@@ -55,21 +55,21 @@ type Line = {
   open: boolean;
   /** The protocol features that the peer offered. */
   features: readonly string[];
-  readonly asked: Map<number, Question[]>;
+  readonly incoming: Map<number, Question[]>;
   /** Send time of each outgoing request in flight, by request ID. */
-  readonly asking: Map<number, number>;
+  readonly outgoing: Map<number, number>;
   /** The images that the peer has announced on this connection. */
   readonly images: Set<string>;
 };
 type Talk = {
-  readonly lines: Map<number, Line>;
+  readonly connections: Map<number, Line>;
   readonly failedAt: Map<string, number>;
   /** By image: the time at which the last connection that offered it was closed. */
-  readonly fedAt: Map<string, number>;
+  readonly lastOfferedAt: Map<string, number>;
   dials: number[];
   datagrams: number;
   /** Addresses to which this host has sent a datagram. */
-  readonly met: Set<string>;
+  readonly contacted: Set<string>;
 };
 
 const BLOCK_BYTES = 32_768;
@@ -97,12 +97,12 @@ export function createTraffic({ ledger, digest, shared, isDamaged, replacedBy }:
     const found = talks.get(host);
     if (found !== undefined) return found;
     const made: Talk = {
-      lines: new Map(),
+      connections: new Map(),
       failedAt: new Map(),
-      fedAt: new Map(),
+      lastOfferedAt: new Map(),
       dials: [],
       datagrams: 0,
-      met: new Set(),
+      contacted: new Set(),
     };
     talks.set(host, made);
     return made;
@@ -111,14 +111,14 @@ export function createTraffic({ ledger, digest, shared, isDamaged, replacedBy }:
   function hear(talk: Talk, event: Event, time: number, doubt: boolean): void {
     switch (event.kind) {
       case "conn_open": {
-        const line = talk.lines.get(event.conn) ?? newLine(null, true);
-        talk.lines.set(event.conn, line);
+        const line = talk.connections.get(event.conn) ?? newLine(null, true);
+        talk.connections.set(event.conn, line);
         line.open = true;
         line.features = offered(event.offer);
         return;
       }
       case "conn_closed": {
-        const line = talk.lines.get(event.conn);
+        const line = talk.connections.get(event.conn);
         if (line?.address !== null && line?.address !== undefined && !line.open)
           talk.failedAt.set(line.address, time);
         lineEnds(talk, event.conn, time);
@@ -126,9 +126,9 @@ export function createTraffic({ ledger, digest, shared, isDamaged, replacedBy }:
       }
       case "frame": {
         const frame = readFrame(event.bytes);
-        const line = talk.lines.get(event.conn);
+        const line = talk.connections.get(event.conn);
         if (frame === null || line === undefined) return;
-        if (frame.kind === "response") line.asking.delete(frame.id);
+        if (frame.kind === "response") line.outgoing.delete(frame.id);
         if (frame.type === "PublishImage") {
           const image = memberOf(frame.body, "id");
           if (image instanceof Uint8Array) line.images.add(toHex(image));
@@ -137,7 +137,7 @@ export function createTraffic({ ledger, digest, shared, isDamaged, replacedBy }:
         const { type, body } = frame;
         // A corrupted frame may not be a real request, so do not require a response.
         const since = doubt ? Infinity : time;
-        line.asked.set(frame.id, [...(line.asked.get(frame.id) ?? []), { type, body, since }]);
+        line.incoming.set(frame.id, [...(line.incoming.get(frame.id) ?? []), { type, body, since }]);
         return;
       }
       default:
@@ -146,8 +146,8 @@ export function createTraffic({ ledger, digest, shared, isDamaged, replacedBy }:
   }
 
   function lineEnds(talk: Talk, conn: number, time: number): void {
-    for (const image of talk.lines.get(conn)?.images ?? []) talk.fedAt.set(image, time);
-    talk.lines.delete(conn);
+    for (const image of talk.connections.get(conn)?.images ?? []) talk.lastOfferedAt.set(image, time);
+    talk.connections.delete(conn);
   }
 
   function dialled(host: string, talk: Talk, conn: number, address: string, time: number): void {
@@ -165,11 +165,11 @@ export function createTraffic({ ledger, digest, shared, isDamaged, replacedBy }:
     // The kernel counts dials in fixed one-second windows, so a sliding window may contain twice the limit.
     if (talk.dials.length > 2 * DIALS_MAX)
       throw new Violation("too_many", `${host} dialled ${talk.dials.length} times in one second`);
-    talk.lines.set(conn, newLine(address, false));
+    talk.connections.set(conn, newLine(address, false));
   }
 
   function sent(host: string, talk: Talk, conn: number, frame: Frame, time: number, doubt: boolean): void {
-    const line = talk.lines.get(conn);
+    const line = talk.connections.get(conn);
     if (line === undefined) return;
     // Skip responses, which repeat the type of their request. A Byzantine server may request a feature that it has not
     // offered.
@@ -177,20 +177,20 @@ export function createTraffic({ ledger, digest, shared, isDamaged, replacedBy }:
     judgeIndexMembers(host, frame, line.features);
     if (frame.kind === "request") {
       if (frame.type === "GetBlocks") judgeBlocksAsked(host, bytesAsked(frame.body), line.features);
-      line.asking.set(frame.id, time);
-      if (line.asking.size <= QUESTIONS_MAX) return;
-      for (const [id, at] of line.asking) if (time - at > PATIENCE) line.asking.delete(id);
-      if (line.asking.size > QUESTIONS_MAX)
+      line.outgoing.set(frame.id, time);
+      if (line.outgoing.size <= QUESTIONS_MAX) return;
+      for (const [id, at] of line.outgoing) if (time - at > PATIENCE) line.outgoing.delete(id);
+      if (line.outgoing.size > QUESTIONS_MAX)
         throw new Violation(
           "too_many",
-          `${host} has ${line.asking.size} requests in flight on one connection`,
+          `${host} has ${line.outgoing.size} requests in flight on one connection`,
         );
       return;
     }
     if (frame.kind !== "response") return;
-    const waiting = line.asked.get(frame.id);
+    const waiting = line.incoming.get(frame.id);
     const question = waiting?.shift();
-    if (waiting?.length === 0) line.asked.delete(frame.id);
+    if (waiting?.length === 0) line.incoming.delete(frame.id);
     if (doubt) return;
     if (question === undefined)
       throw new Violation("wrong_answer", `${host} sent an unsolicited or duplicate ${frame.type} response`);
@@ -277,8 +277,8 @@ export function createTraffic({ ledger, digest, shared, isDamaged, replacedBy }:
   function fedAt(host: string, image: string, time: number): number {
     const talk = talks.get(host);
     if (talk === undefined) return -Infinity;
-    for (const { images } of talk.lines.values()) if (images.has(image)) return time;
-    return talk.fedAt.get(image) ?? -Infinity;
+    for (const { images } of talk.connections.values()) if (images.has(image)) return time;
+    return talk.lastOfferedAt.get(image) ?? -Infinity;
   }
 
   return {
@@ -290,11 +290,11 @@ export function createTraffic({ ledger, digest, shared, isDamaged, replacedBy }:
     started(host) {
       const talk = talks.get(host);
       if (talk === undefined) return;
-      talk.lines.clear();
+      talk.connections.clear();
       talk.failedAt.clear();
       talk.dials = [];
     },
-    stepped({ host, event, effects, time, doubt }) {
+    stepped({ host, event, effects, time, mayBeCorrupt: doubt }) {
       const talk = talkOf(host);
       hear(talk, event, time, doubt);
       const list = effects.length === 0 ? undefined : lists.get(host);
@@ -323,12 +323,12 @@ export function createTraffic({ ledger, digest, shared, isDamaged, replacedBy }:
               );
             // An oversized list of base directories may be sent only to a peer that has not responded to an earlier
             // packet with its digest.
-            if (effect.bytes.length > PACKET_BYTES_MAX && !talk.met.has(effect.to))
+            if (effect.bytes.length > PACKET_BYTES_MAX && !talk.contacted.has(effect.to))
               throw new Violation(
                 "too_many",
                 `${host} sent an oversized datagram of ${effect.bytes.length} bytes`,
               );
-            talk.met.add(effect.to);
+            talk.contacted.add(effect.to);
             break;
           default:
             break;
@@ -340,11 +340,11 @@ export function createTraffic({ ledger, digest, shared, isDamaged, replacedBy }:
     },
     hasSentReplaced: (path) => replacements.has(path),
     datagrams: (host) => talks.get(host)?.datagrams ?? 0,
-    fedAt,
-    fedAnywhere: (image, time) => Math.max(...[...talks.keys()].map((host) => fedAt(host, image, time))),
-    unanswered(host) {
+    lastOfferedAt: fedAt,
+    lastOfferedAnywhere: (image, time) => Math.max(...[...talks.keys()].map((host) => fedAt(host, image, time))),
+    oldestPendingRequest(host) {
       let oldest: Question | null = null;
-      for (const { asked } of talks.get(host)?.lines.values() ?? [])
+      for (const { incoming: asked } of talks.get(host)?.connections.values() ?? [])
         for (const questions of asked.values())
           for (const each of questions)
             if (each.since !== Infinity && (oldest === null || each.since < oldest.since)) oldest = each;
@@ -359,5 +359,5 @@ function numbersIn(bytes: Uint8Array): readonly number[] {
 }
 
 function newLine(address: string | null, open: boolean): Line {
-  return { address, open, features: [], asked: new Map(), asking: new Map(), images: new Set() };
+  return { address, open, features: [], incoming: new Map(), outgoing: new Map(), images: new Set() };
 }

@@ -45,15 +45,15 @@ export type Site = {
   readonly isChanged: boolean;
   readonly clean: CleanRules | null;
   /** True if the server emulates version 0.6.12. */
-  readonly isOld: boolean;
+  readonly isLegacy: boolean;
   /** True if the server's file system is case-insensitive. */
-  readonly folds: boolean;
+  readonly isCaseInsensitive: boolean;
   /** The server's hooks, or null if it has none. */
   readonly hooks: HookRules | null;
   /** Returns the server's wall clock, in Unix milliseconds. */
   readonly wall: () => number;
   /** The other configured directories of the same server. */
-  readonly beside?: readonly Site[];
+  readonly otherDirectories?: readonly Site[];
 };
 
 /**
@@ -63,7 +63,7 @@ export type Site = {
 export type Shown = {
   readonly ids: readonly number[];
   /** True if a fault has corrupted the tree, so peers cannot fetch the complete image from here. */
-  readonly spoilt: boolean;
+  readonly isCorrupted: boolean;
 };
 
 export type Trees = {
@@ -82,15 +82,15 @@ export type Trees = {
   /** Describes how a directory differs from an image. Returns null if it matches, apart from injected corruption. */
   differenceAt(site: Site, inside: string, content: Content): string | null;
   /** Returns true if some server has ever had the complete image of an upload. */
-  wasWhole(upload: number): boolean;
+  wasEverComplete(upload: number): boolean;
   /** Returns true if some server has had the complete image, and no fault has destroyed a copy since. */
   isSafe(upload: number): boolean;
   /** Returns true if a file has been part of a published image at any time since the last power cut. */
-  wasShown(host: string, inode: number): boolean;
+  wasPublished(host: string, inode: number): boolean;
   /** Returns true if a file is part of a currently published image. */
-  isShownNow(site: Site, inode: number): boolean;
+  isPublished(site: Site, inode: number): boolean;
   /** Records that another program created a directory at an image path. The server must never delete it. */
-  put(site: Site, path: string): void;
+  recordForeignDirectory(site: Site, path: string): void;
   /** Returns true if a directory that another program created still occupies the path. */
   isBlocked(site: Site, path: string): boolean;
   /** Returns true if the path is a parent directory, possibly empty, that remains from a higher `num-levels`. */
@@ -126,12 +126,12 @@ export type TreesOptions = {
 };
 
 /**
- * A directory that another program created, originally on `host`. `mayGo` is true if the server mistakes it for its own
+ * A directory that another program created, originally on `host`. `mayBeDeleted` is true if the server mistakes it for its own
  * image and may delete it.
  */
-type Foreign = { readonly host: string; readonly path: string; readonly mayGo?: boolean };
+type Foreign = { readonly host: string; readonly path: string; readonly mayBeDeleted?: boolean };
 
-const EMPTY: Shown = { ids: [], spoilt: false };
+const EMPTY: Shown = { ids: [], isCorrupted: false };
 /**
  * Matches the stage directory in a path. Damage in a stage carries over to the image, because the stage is renamed
  * without being read again.
@@ -219,7 +219,7 @@ export function createTrees({ ledger, isHostile, shows, vanished }: TreesOptions
     // change.
     const isSame =
       last?.subtree === subtree &&
-      last.shown.spoilt === found.spoilt &&
+      last.shown.isCorrupted === found.isCorrupted &&
       last.shown.ids.join() === found.ids.join();
     const now = isSame ? last.shown : found;
     looks.set(place, { subtree, facts, keys, shown: now });
@@ -246,7 +246,7 @@ export function createTrees({ ledger, isHostile, shows, vanished }: TreesOptions
       site.keys.includes(key) || (adopted.has(site.host) && key !== "stranger");
     const ids = same.filter(({ key }) => mayWrite(key)).map(({ id }) => id);
     if (spoilt) for (const id of ids) forgotten.add(id);
-    if (ids.length > 0) return { ids, spoilt };
+    if (ids.length > 0) return { ids, isCorrupted: spoilt };
     if (same.length > 0) {
       const strangers = same.map(({ id }) => id);
       throw new Violation(
@@ -300,7 +300,7 @@ export function createTrees({ ledger, isHostile, shows, vanished }: TreesOptions
   }
 
   function checkForeign({ host, disk, root }: Site): void {
-    for (const { host: first, path, mayGo = false } of foreignAt(host))
+    for (const { host: first, path, mayBeDeleted: mayGo = false } of foreignAt(host))
       if (!mayGo && !hasForeign(disk, root, first, path))
         throw new Violation(
           "foreign_deleted",
@@ -430,10 +430,10 @@ export function createTrees({ ledger, isHostile, shows, vanished }: TreesOptions
         damages.has(`${site.host} ${inode} ${inside}/${name}`),
       );
     },
-    wasWhole: (upload) => everShown.has(upload),
+    wasEverComplete: (upload) => everShown.has(upload),
     isSafe: (upload) => everShown.has(upload) && !forgotten.has(upload),
-    wasShown: (host, inode) => inodes.get(host)?.has(inode) === true,
-    isShownNow: (site, inode) =>
+    wasPublished: (host, inode) => inodes.get(host)?.has(inode) === true,
+    isPublished: (site, inode) =>
       ledger.pathsBelow(site.key).some((path) => {
         const subtree = site.disk.subtree(site.root, insideOf(site, path));
         // If the path has too few components, it names a parent directory of images, and the stages inside it are not
@@ -444,7 +444,7 @@ export function createTrees({ ledger, isHostile, shows, vanished }: TreesOptions
             entry.kind === "file" && entry.inode === inode && (isImage || !IN_STAGE.test(name)),
         );
       }),
-    put: ({ host }, path) => addForeign(host, [{ host, path }]),
+    recordForeignDirectory: ({ host }, path) => addForeign(host, [{ host, path }]),
     isBlocked(site, path) {
       const subtree = site.disk.subtree(site.root, insideOf(site, path));
       return subtree !== null && isPut(site, path, subtree);
@@ -504,7 +504,7 @@ export function createTrees({ ledger, isHostile, shows, vanished }: TreesOptions
         ledger.uploadsAt(at).some(({ id }) => ledger.accepted.get(id)?.has(host) === true);
       const kept = (everForeign.get(host) ?? [])
         .filter((each) => hasForeign(disk, root, each.host, each.path))
-        .map((each) => ({ ...each, mayGo: hadImage(each.path) }));
+        .map((each) => ({ ...each, mayBeDeleted: hadImage(each.path) }));
       foreign.set(host, kept);
       ledger.releaseAcceptance(site.host);
       review(site, true);
@@ -514,12 +514,12 @@ export function createTrees({ ledger, isHostile, shows, vanished }: TreesOptions
 
 /** Returns the server's main directory, and each of its other directories that has uploads. */
 export function inUse(site: Site, ledger: Ledger): readonly Site[] {
-  return [site, ...(site.beside ?? []).filter(({ key }) => ledger.pathsBelow(key).length > 0)];
+  return [site, ...(site.otherDirectories ?? []).filter(({ key }) => ledger.pathsBelow(key).length > 0)];
 }
 
 /** Returns the server's configured directory that contains `path`. */
 export function siteAt(site: Site, path: string): Site {
-  return site.beside?.find(({ key }) => key === keyOf(path)) ?? site;
+  return site.otherDirectories?.find(({ key }) => key === keyOf(path)) ?? site;
 }
 
 /** Returns the tree at a virtual path. The same object is returned for as long as the tree is unchanged. */
@@ -574,7 +574,7 @@ export function differenceOf(
  */
 const PROVEN = new WeakMap<Uint8Array, { readonly wanted: Uint8Array; readonly from: number }>();
 
-function holds({ size, pieces }: FileBytes, wanted: Uint8Array): boolean {
+function holds({ size, chunks: pieces }: FileBytes, wanted: Uint8Array): boolean {
   if (size !== wanted.length) return false;
   return pieces.every((piece, at) => {
     const from = at * PIECE_BYTES;

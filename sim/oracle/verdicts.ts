@@ -14,7 +14,7 @@ export type Verdicts = Judge<"started" | "said"> & {
   /** Records that the image at a path was removed, together with any download to that path. */
   vanished(host: string, path: string): void;
   /** Returns the image that a server is downloading to a path, or null. */
-  fetchedAt(host: string, path: string): string | null;
+  downloadingAt(host: string, path: string): string | null;
 };
 
 type Fetch = {
@@ -89,7 +89,7 @@ export function createVerdicts(
   }
 
   /** Returns true if the offered image is older than every head, whichever of their signatures are compared. */
-  function isOlder({ site, path, offers, heads, image }: Question): boolean {
+  function isOlder({ server: site, path, offers, heads, image }: Question): boolean {
     if (heads.length === 0 || heads.includes(image)) return false;
     // If the path is empty and its download was aborted, there is no version to be older than.
     if (isGivenUp(site, path) && trees.shownAt(site.host, path).ids.length === 0) return false;
@@ -101,7 +101,7 @@ export function createVerdicts(
   }
 
   function fail(code: "older_taken" | "condition_ignored" | "wrongly_refused", question: Question): never {
-    const { site, path, offers, heads, reason } = question;
+    const { server: site, path, offers, heads, reason } = question;
     const { host } = site;
     const there = heads.flatMap((head) => ledger.uploadsOf(path, head).map(({ id }) => id));
     const why = reason === "" ? "" : ` as ${reason}`;
@@ -113,14 +113,14 @@ export function createVerdicts(
   }
 
   /** Returns the latest time since which this server has had no client that could supply the rest of the download. */
-  function aloneSince({ site, path, time }: Question, head: string): number {
+  function aloneSince({ server: site, path, time }: Question, head: string): number {
     const fetch = fetches.get(placeOf(site.host, path));
     const startedAt = fetch?.image === head ? fetch.startedAt : time;
     return Math.max(startedAt, fedAt(site.host, head, time));
   }
 
   function judgeAccepted(question: Question): void {
-    const { site, path, offers, image, time } = question;
+    const { server: site, path, offers, image, time } = question;
     if (offers.length === 0 || question.heads.includes(image)) return;
     if (isOlder(question)) fail("older_taken", question);
     if (site.isChanged) return; // the server may have decided under its earlier configuration
@@ -140,7 +140,7 @@ export function createVerdicts(
   }
 
   function judgeRefused(question: Question): void {
-    const { site, path, offers, heads, image, reason, time, latest, doubt } = question;
+    const { server: site, path, offers, heads, image, reason, time, latest, mayBeCorrupt: doubt } = question;
     // If another program deleted the image, the server's database still records it, so the head is uncertain.
     if (offers.length === 0 || trees.hasLost(site.host, path)) return;
     // A pending upload is lost if no server or client has its complete image.
@@ -148,7 +148,7 @@ export function createVerdicts(
       const since = lostSince(head, time);
       if (since === null || time - since < LOST || versionsShown(site.host, path).includes(head))
         return false;
-      return ledger.uploadsOf(path, head).every(({ id }) => !trees.wasWhole(id));
+      return ledger.uploadsOf(path, head).every(({ id }) => !trees.wasEverComplete(id));
     };
     const isFounded = (): boolean => {
       switch (reason) {
@@ -194,7 +194,7 @@ export function createVerdicts(
     },
     vanished: (host, path) => void fetches.delete(placeOf(host, path)),
     said(about) {
-      const { host, site, mark, path, image, time } = about;
+      const { host, server: site, mark, path, image, time } = about;
       if (path === "" || image === "") return;
       const place = placeOf(host, path);
       const question = (): Question => ({
@@ -226,7 +226,7 @@ export function createVerdicts(
           return;
       }
     },
-    fetchedAt(host, path) {
+    downloadingAt(host, path) {
       const fetch = fetches.get(placeOf(host, path));
       return fetch === undefined || fetch.endedAt !== null ? null : fetch.image;
     },

@@ -16,7 +16,7 @@ export type VersionsOptions = {
   readonly ledger: Ledger;
   readonly db: RootName;
   /** Maximum number of replaced versions to retain per path. */
-  readonly most: number;
+  readonly limit: number;
   /** Returns the images that match the version currently served at a path. */
   readonly presentAt: (host: string, path: string) => readonly string[];
   /**
@@ -31,7 +31,7 @@ export function keepsVersion(
   { disk, key }: Site,
   db: RootName,
   path: string,
-  { image, most }: { readonly image: string; readonly most: number },
+  { image, limit: most }: { readonly image: string; readonly limit: number },
 ): boolean {
   const kept = [...disk.tree(db)].flatMap(([file, entry]) => {
     if (!file.startsWith(`history/${key}/`) || entry.kind !== "file") return [];
@@ -47,7 +47,7 @@ export function keepsVersion(
 /** Checks the retained versions and returns the names of their trees. Any other hidden tree is a leftover. */
 export function keptTrees(
   { host, disk, key, root }: Site,
-  { ledger, db, most, presentAt, isDamaged }: VersionsOptions,
+  { ledger, db, limit: most, presentAt, isDamaged }: VersionsOptions,
 ): ReadonlySet<string> {
   const names = new Set<string>();
   const images = new Map<string, string[]>();

@@ -62,7 +62,7 @@ export function createIdentities(): Identities {
     },
     stepped: heard,
     heard,
-    said({ host, mark, fields: { address, before, machine }, doubt }) {
+    said({ host, mark, fields: { address, before, machine }, mayBeCorrupt: doubt }) {
       if (mark !== "peer_id_changed" || doubt) return;
       const changes = noticed.get(host) ?? new Map<string, Set<string>>();
       noticed.set(host, changes);

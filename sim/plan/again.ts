@@ -16,10 +16,10 @@ type More = {
 };
 
 export function addAgain(plan: Plan): void {
-  for (const [kind, { each, lines }] of Object.entries(AGAIN)) {
+  for (const [kind, { oneIn: each, lines }] of Object.entries(AGAIN)) {
     if (!drawn(plan.draw("again", kind), 1, each) && !(kind === "left" && plan.paths.some(isOdd))) continue;
     const dice = diceOf(plan, "again", kind, "1");
-    const [host, at, { at: begun, verb }] = [dice.one(plan.servers), dice.moment(), dice.one(plan.uploads)];
+    const [host, at, { at: begun, verb }] = [dice.pick(plan.servers), dice.randomTime(), dice.pick(plan.uploads)];
     const { confirm: _, looks: __, ...rest } = verb;
     const plain: UploadVerb = { ...rest, old: null, skew: 0, frozen: false, key: "known", to: [host] };
     const upload: More["upload"] = (nth, more) => ({
@@ -39,7 +39,7 @@ function isOdd(path: string): boolean {
 
 const AGAIN: Readonly<Record<string, Fault<More>>> = {
   // Fail a disk call after one of a commit's three renames: the image, the floor or the upload record.
-  retried: fault(12, ({ add, begun, host, one, below }) => {
+  retried: fault(12, ({ add, begun, host, pick: one, below }) => {
     const when = `when ${host} committing nth=${1 + below(2)} call=rename:${1 + below(3)}`;
     add(begun, `${when} fail ${host} ${one(["sync", "sync", "stat_name", "*"])} io count=${1 + below(2)}`);
   }),
@@ -71,7 +71,7 @@ const AGAIN: Readonly<Record<string, Fault<More>>> = {
   }),
   // Remove a base directory from the configuration and add it back while the disk fails reads, briefly or beyond the
   // server's retries, or cannot exchange directories.
-  readopted: fault(16, ({ add, at, host, one, chance, ms }) => {
+  readopted: fault(16, ({ add, at, host, pick: one, chance, ms }) => {
     const [goes, comes] = [`reload ${host} directory=no`, `reload ${host} directory=yes`];
     const call = one(["open_directory", "list", "stat_name", "open_file", "*"]);
     const [isSwap, back] = [chance(1, 3), at + ms(500, 1_500)];
@@ -123,12 +123,12 @@ const AGAIN: Readonly<Record<string, Fault<More>>> = {
     add(at + 4 * SECOND, `rate ${host} up=${1_000 + below(3_000)}`, read);
   }),
   // Fail the disk while duplicate blocks are copied within the stage. Those copies are the download's only reads.
-  copied: fault(16, ({ add, at, host, one, below, upload }) => {
+  copied: fault(16, ({ add, at, host, pick: one, below, upload }) => {
     add(at, upload(9, { files: 24, bytes: 33_000 + below(60_000) }));
     add(at, `when ${host} fetching call=read:${1 + below(3)} fail ${host} ${one(["read", "write", "*"])} io`);
   }),
   // Supersede a download with a newer image, and make the deletion of its stage fail until the next restart.
-  left: fault(16, ({ add, at, host, paths, path: usual, append, one, below, upload }) => {
+  left: fault(16, ({ add, at, host, paths, path: usual, append, pick: one, below, upload }) => {
     if (append) return;
     const path = paths.find(isOdd) ?? usual;
     add(

@@ -49,10 +49,10 @@ export function aimOf(seed: number, nth: number, cleaned = false): string {
 
 export function addAim(dice: Dice, target: Target): void {
   const { servers, victim, add } = dice;
-  const cell = aimOf(target.seed, target.nth, dice.cleaned);
+  const cell = aimOf(target.seed, target.nth, dice.hasAutoClean);
   const kind = kindOf(cell);
   const phase = PHASES.find((each) => cell.endsWith(` ${each}`)) ?? "idle";
-  const two = dice.some(servers, 2);
+  const two = dice.pickMany(servers, 2);
   const spoils = /^(disk_|rot$|edit$|remove$)/.test(kind);
   const [host = "n1", other = "n1"] = spoils ? [victim, two.find((each) => each !== victim) ?? victim] : two;
   const when = (ms: number, deed: string, call = ""): void =>
@@ -176,7 +176,7 @@ const HITS: Readonly<Record<string, Hit>> = {
   leave({ when, host, servers }) {
     if (servers.length > 2) when(0, `leave ${host}`);
   },
-  betray({ when, host, servers, some, below }) {
+  betray({ when, host, servers, pickMany: some, below }) {
     if (servers.length > 2) when(0, `betray ${host} how=${some(LIES, 1 + below(3)).join()}`);
   },
   lose: ({ when, host, below, chance }) => when(below(20), `lose ${host} told=${yesNo(chance(3, 4))}`),

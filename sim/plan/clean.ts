@@ -12,7 +12,7 @@ const DAY_SECONDS = 86_400;
 const CRASHES = ["weak", "ordered", "kept"];
 export const CLEAN = 8; // One in this many runs enables auto-clean.
 
-export function drawRules({ below, one, chance }: Draws): CleanRules {
+export function drawRules({ below, pick: one, chance }: Draws): CleanRules {
   const min = 1 + below(2);
   return { min, max: one([min, 2, 100]), recent: one([1, 1, 2, 5, 30]) * SECOND, list: chance(2, 3) };
 }
@@ -20,7 +20,7 @@ export function drawRules({ below, one, chance }: Draws): CleanRules {
 export function addClean(all: Plan, rules: CleanRules): void {
   const plan = { ...all, paths: [...new Set(all.paths)] };
   const dice = diceOf(plan, "clean", "more");
-  const { add, servers, uploads, paths, one, below, chance, ms, moment } = dice;
+  const { add, servers, uploads, paths, pick: one, below, chance, ms, randomTime: moment } = dice;
   const known = { old: null, key: "known" } as const;
   // Replay an upload with its original timestamp or an earlier one. If the image has been removed, it must not come
   // back.
@@ -44,7 +44,7 @@ export function addClean(all: Plan, rules: CleanRules): void {
   }
   if (rules.list) for (let nth = 1 + below(3); nth > 0; nth--) add(moment(), drawKeep(dice, paths));
   for (const host of servers) add((24 + below(8)) * SECOND, `look ${host}`);
-  if (plan.calm) return;
+  if (plan.isFaultFree) return;
   if (chance(1, 4))
     add(0, `config ${one(servers)} clean=${chance(1, 2) ? "no" : CLEAN_RULES.print(drawRules(dice))}`);
   addAbsence(diceOf(plan, "clean", "away"));
@@ -76,7 +76,7 @@ export function addClean(all: Plan, rules: CleanRules): void {
 }
 
 /** Adds a removed image to the keep list, so that it must be fetched again from a server that still has it. */
-function addListed({ add, servers, paths, some, below, chance }: Dice): void {
+function addListed({ add, servers, paths, pickMany: some, below, chance }: Dice): void {
   if (!chance(1, 4)) return;
   const [host = "n1", other = "n2"] = some(servers, 2);
   const at = (22 + below(10)) * SECOND;
@@ -90,7 +90,7 @@ function addListed({ add, servers, paths, some, below, chance }: Dice): void {
  * step.
  */
 function addChanges(dice: Dice, rules: CleanRules): void {
-  const { add, servers, uploads, paths, one, below, chance } = dice;
+  const { add, servers, uploads, paths, pick: one, below, chance } = dice;
   if (!chance(1, 2)) return;
   // Upload more images than a server removes concurrently.
   const { verb } = one(uploads);
@@ -131,7 +131,7 @@ function addChanges(dice: Dice, rules: CleanRules): void {
 }
 
 /** Restarts a server with its clock more than a month ahead, and runs long enough for two retention checks. */
-function addAbsence({ add, servers, one, below, chance }: Dice): void {
+function addAbsence({ add, servers, pick: one, below, chance }: Dice): void {
   if (!chance(1, 6)) return;
   const [host, at] = [one(servers), (8 + below(8)) * SECOND];
   add(at, `crash ${host} disk=kept`);
@@ -144,7 +144,7 @@ function addAbsence({ add, servers, one, below, chance }: Dice): void {
  * Uploads newer images late in a long run, so that retained images are removed while stale duplicate packets are
  * arriving.
  */
-export function addLate({ add, servers, uploads, one }: Dice, at: number): void {
+export function addLate({ add, servers, uploads, pick: one }: Dice, at: number): void {
   const host = one(servers);
   for (const nth of [1, 2]) {
     const { verb } = one(uploads);
@@ -157,7 +157,7 @@ export function addLate({ add, servers, uploads, one }: Dice, at: number): void 
 
 /** Returns a random `keep` line. If `host` is omitted, the line applies to a random server or to all servers. */
 export function drawKeep(
-  { servers, one, some, below, chance }: Dice,
+  { servers, pick: one, pickMany: some, below, chance }: Dice,
   paths: readonly string[],
   host?: string,
 ): string {

@@ -10,7 +10,7 @@ export const COMMON: Readonly<Record<string, readonly [most: number, lines: (dic
   delay: [2, delayed],
   rate: [
     2,
-    ({ add, servers, one, below }) =>
+    ({ add, servers, pick: one, below }) =>
       add(0, `rate ${one(servers)} up=${2_000 + below(50_000)} down=${2_000 + below(50_000)}`),
   ],
   cut: [3, (dice) => cut(dice, " ")],
@@ -20,18 +20,18 @@ export const COMMON: Readonly<Record<string, readonly [most: number, lines: (dic
   pause: [2, pause],
   join: [
     1,
-    ({ add, servers, some, below, moment }) =>
+    ({ add, servers, pickMany: some, below, randomTime: moment }) =>
       add(moment(), `join n${servers.length + 1} peers=${some(servers, 1 + below(servers.length)).join()}`),
   ],
   clock: [
     2,
-    ({ add, servers, one, below, moment }) =>
+    ({ add, servers, pick: one, below, randomTime: moment }) =>
       add(moment(), `clock ${one(servers)} step=${below(240_001) - 120_000}ms drift=${below(2_001) - 1_000}`),
   ],
   fail: [3, fail],
   slow: [
     1,
-    ({ add, servers, one, below, moment }) => add(moment(), `slow ${one(servers)} factor=${2 + below(200)}`),
+    ({ add, servers, pick: one, below, randomTime: moment }) => add(moment(), `slow ${one(servers)} factor=${2 + below(200)}`),
   ],
 };
 
@@ -41,7 +41,7 @@ export const COMMON: Readonly<Record<string, readonly [most: number, lines: (dic
  */
 function linked(options: (dice: Dice) => string): (dice: Dice) => void {
   return (dice) => {
-    const { add, servers, some, chance, moment } = dice;
+    const { add, servers, pickMany: some, chance, randomTime: moment } = dice;
     const [at, [from = "*", to = "*"]] = [moment(), some(servers, 2)];
     add(at, `link ${chance(1, 3) ? "*" : from}>${chance(1, 3) ? "*" : to} ${options(dice)}`);
   };
@@ -53,14 +53,14 @@ function delayed(dice: Dice): void {
   linked(() => `delay=${min}ms..${max}ms`)(dice);
 }
 
-function cut({ add, servers, one, some, chance, moment, lasting }: Dice, way: string): void {
+function cut({ add, servers, pick: one, pickMany: some, chance, randomTime: moment, randomDuration: lasting }: Dice, way: string): void {
   const [from = "n1", to = "*"] = chance(1, 4) ? [one(servers), "*"] : some(servers, 2);
   const at = moment();
   add(at, `cut ${from}${way}${to}`);
   add(at + lasting(), `heal ${from}${way}${to}`);
 }
 
-function crash({ add, servers, one, chance, moment, lasting }: Dice): void {
+function crash({ add, servers, pick: one, chance, randomTime: moment, randomDuration: lasting }: Dice): void {
   const [host, at] = [one(servers), moment()];
   add(at, `crash ${host} disk=${chance(2, 3) ? "weak" : "ordered"}`);
   add(at + lasting(), `start ${host}`);
@@ -70,7 +70,7 @@ function crash({ add, servers, one, chance, moment, lasting }: Dice): void {
  * Kills or restarts a server at a random time. Rarely, it kills a client in mid-upload instead, which may leave no
  * complete copy of the image.
  */
-function kill({ add, servers, busy, one, chance, ms, moment, lasting }: Dice): void {
+function kill({ add, servers, uploadTimes: busy, pick: one, chance, ms, randomTime: moment, randomDuration: lasting }: Dice): void {
   if (chance(1, 200)) return add((busy[0] ?? 0) + ms(0, 150), "crash c1 disk=kept");
   const [host, at] = [one(servers), moment()];
   if (chance(1, 2)) return add(at, `restart ${host}`);
@@ -78,13 +78,13 @@ function kill({ add, servers, busy, one, chance, ms, moment, lasting }: Dice): v
   add(at + lasting(), `start ${host}`);
 }
 
-function pause({ add, servers, one, moment, lasting }: Dice): void {
+function pause({ add, servers, pick: one, randomTime: moment, randomDuration: lasting }: Dice): void {
   const [host, at] = [one(servers), moment()];
   add(at, `pause ${host}`);
   add(at + lasting(), `resume ${host}`);
 }
 
-function fail({ add, servers, busy, one, below, chance, moment }: Dice): void {
+function fail({ add, servers, uploadTimes: busy, pick: one, below, chance, randomTime: moment }: Dice): void {
   const [host, at, call] = [one(servers), moment(), one(FAILING_CALLS)];
   const how = `${one(FAILING_CODES)} count=${1 + below(3)}`;
   if (!chance(1, 2)) return add(at, `fail ${host} ${call} ${how}`);

@@ -20,25 +20,25 @@ export type Plan = {
   readonly uploads: readonly { readonly at: number; readonly verb: UploadVerb }[];
   readonly paths: readonly string[];
   /** Start times of the initial uploads, in microseconds. */
-  readonly busy: readonly number[];
+  readonly uploadTimes: readonly number[];
   readonly levels: number;
   readonly append: boolean;
   /** True if the cluster has auto-clean enabled. */
-  readonly cleaned: boolean;
+  readonly hasAutoClean: boolean;
   /** True if the scenario must contain no faults. */
-  readonly calm: boolean;
+  readonly isFaultFree: boolean;
   /** Adds lines to the script at the time `at`, in microseconds. */
   readonly add: (at: number, ...lines: readonly (Verb | string)[]) => void;
-  readonly moment: (stream: Prng) => number;
-  readonly lasting: (stream: Prng) => number;
+  readonly randomTime: (stream: Prng) => number;
+  readonly randomDuration: (stream: Prng) => number;
 };
 
 export type Draws = {
   readonly below: (bound: number) => number;
   readonly chance: (hits: number, outOf: number) => boolean;
-  readonly one: <const T>(items: readonly T[]) => T;
-  readonly some: <T>(items: readonly T[], count: number) => readonly T[];
-  readonly mixed: <T>(items: readonly T[]) => readonly T[];
+  readonly pick: <const T>(items: readonly T[]) => T;
+  readonly pickMany: <T>(items: readonly T[], count: number) => readonly T[];
+  readonly shuffled: <T>(items: readonly T[]) => readonly T[];
   /** Returns a random duration of `least` to `least + more` milliseconds (exclusive), expressed in microseconds. */
   readonly ms: (least: number, more: number) => number;
 };
@@ -46,8 +46,8 @@ export type Draws = {
 export type Dice = Omit<Plan, "randomTime" | "randomDuration"> &
   Draws & {
     /** These two functions return a random start time and a random duration for a fault, in microseconds. */
-    readonly moment: () => number;
-    readonly lasting: () => number;
+    readonly randomTime: () => number;
+    readonly randomDuration: () => number;
   };
 
 /** The random helpers that a scenario template can use. */
@@ -55,17 +55,17 @@ export type Draw = {
   /** Returns the prefix `at TIME` of a script line, with a small random delay added to `ms`. */
   readonly at: (ms: number) => string;
   readonly below: (bound: number) => number;
-  readonly one: (...words: readonly string[]) => string;
+  readonly pick: (...words: readonly string[]) => string;
 };
 
-/** An entry in a fault table. One in `each` runs has the fault, with a random `host` and time `at`. */
+/** An entry in a fault table. One in `oneIn` runs has the fault, with a random `host` and time `at`. */
 export type Fault<More = object> = {
-  readonly each: number;
+  readonly oneIn: number;
   readonly lines: (dice: Dice & More & { readonly host: string; readonly at: number }) => void;
 };
 
 export function fault<More>(each: number, lines: Fault<More>["lines"]): Fault<More> {
-  return { each, lines };
+  return { oneIn: each, lines };
 }
 
 export function diceOf(plan: Plan, ...identity: readonly string[]): Dice {
@@ -73,8 +73,8 @@ export function diceOf(plan: Plan, ...identity: readonly string[]): Dice {
   return {
     ...plan,
     ...drawsOf(stream),
-    moment: () => plan.moment(stream),
-    lasting: () => plan.lasting(stream),
+    randomTime: () => plan.randomTime(stream),
+    randomDuration: () => plan.randomDuration(stream),
   };
 }
 
@@ -82,9 +82,9 @@ export function drawsOf(stream: Prng): Draws {
   return {
     below: (bound) => below(stream, bound),
     chance: (hits, outOf) => chance(stream, hits, outOf),
-    one: (items) => one(stream, items),
-    some: (items, count) => sample(stream, items, count),
-    mixed: (items) => shuffle(stream, items),
+    pick: (items) => one(stream, items),
+    pickMany: (items, count) => sample(stream, items, count),
+    shuffled: (items) => shuffle(stream, items),
     ms: (least, more) => (least + below(stream, more)) * MILLISECOND,
   };
 }

@@ -13,12 +13,12 @@ export type MixOptions = {
   readonly servers: readonly string[];
   readonly clients: readonly string[];
   /** True for a fault-free run, in which no server is restarted. */
-  readonly calm: boolean;
-  readonly moment: (stream: Prng) => number;
+  readonly isFaultFree: boolean;
+  readonly randomTime: (stream: Prng) => number;
   readonly add: (at: number, verb: Verb) => void;
 };
 
-export function addMixed({ draw, servers, clients, calm, moment, add }: MixOptions): void {
+export function addMixed({ draw, servers, clients, isFaultFree: calm, randomTime: moment, add }: MixOptions): void {
   for (const host of [...servers, ...clients]) {
     const features = drawDisabled(draw("features", host));
     if (features.length > 0) add(0, { kind: "disable", host, features });

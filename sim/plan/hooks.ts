@@ -12,7 +12,7 @@ const CHANGED = 3; // In one in this many runs with hooks, a server's hooks are 
 
 /** Returns random hook rules and adds related faults. In a fault-free scenario, every hook succeeds quickly. */
 export function addHooks(plan: Plan, lines: readonly Line[]): HookRules {
-  const { draw, servers, cleaned, calm, add } = plan;
+  const { draw, servers, hasAutoClean: cleaned, isFaultFree: calm, add } = plan;
   const which = diceOf(plan, "hooks", "rules").below(4);
   const hasCheck = which !== 1;
   const hasAfter = which !== 0;
@@ -28,7 +28,7 @@ export function addHooks(plan: Plan, lines: readonly Line[]): HookRules {
   const some = (name: string, outOf: number): readonly number[] =>
     contents.filter((content) => drawn(draw("hooks", name, String(content)), 1, outOf));
   const mixed = diceOf(plan, "hooks", "mixed");
-  const [hookless = "n1"] = mixed.some(servers, 1);
+  const [hookless = "n1"] = mixed.pickMany(servers, 1);
   const isConfigured = lines.some(({ verb }) => verb.kind === "config" && verb.host === hookless);
   const refused = some("refused", 3);
   if (mixed.chance(1, 3) && !isConfigured) {
@@ -47,7 +47,7 @@ export function addHooks(plan: Plan, lines: readonly Line[]): HookRules {
   };
 }
 
-function addEnds({ add, servers, some, below, chance, moment, lasting }: Dice): void {
+function addEnds({ add, servers, pickMany: some, below, chance, randomTime: moment, randomDuration: lasting }: Dice): void {
   for (let nth = below(3); nth > 0; nth--) {
     const [[host = "n1"], at, disk] = [some(servers, 1), moment(), chance(1, 2) ? "kept" : "weak"];
     const [isRestart, ms] = [chance(1, 4), below(30)];
@@ -58,7 +58,7 @@ function addEnds({ add, servers, some, below, chance, moment, lasting }: Dice): 
 }
 
 /** Removes a running server's hooks, at a random time or while one is running, and usually restores them later. */
-function addChanges({ add, servers, some, chance, moment, lasting }: Dice): void {
+function addChanges({ add, servers, pickMany: some, chance, randomTime: moment, randomDuration: lasting }: Dice): void {
   if (!chance(1, CHANGED)) return;
   const [[host = "n1"], at] = [some(servers, 1), moment()];
   add(at, `${chance(1, 2) ? "" : `when ${host} hooking`} reload ${host} hooks=no`);
@@ -70,7 +70,7 @@ function addChanges({ add, servers, some, chance, moment, lasting }: Dice): void
  * the rejecting server receives an older version and restarts.
  */
 function addRefused(
-  { add, servers, some, chance, ms }: Dice,
+  { add, servers, pickMany: some, chance, ms }: Dice,
   lines: readonly Line[],
   refused: readonly number[],
 ): void {

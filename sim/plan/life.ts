@@ -9,21 +9,21 @@ import { MILLISECOND, SECOND } from "../world/timeline.ts";
 
 /** Adds random operator actions to a scenario. `hasCore` is true if only some of the servers recover at the end. */
 export function addLife(plan: Plan, hasCore: boolean): void {
-  for (const [kind, { each, lines }] of Object.entries(LIFE)) {
+  for (const [kind, { oneIn: each, lines }] of Object.entries(LIFE)) {
     const isHarmless = kind === "look" || kind === "record";
     // Skip non-UTF-8 names if some servers never recover, because those servers could never confirm that they support
     // such names.
     if (kind === "bytes" && hasCore) continue;
-    if ((!isHarmless && (plan.calm || plan.cleaned)) || !drawn(plan.draw("life", kind), 1, each)) continue;
+    if ((!isHarmless && (plan.isFaultFree || plan.hasAutoClean)) || !drawn(plan.draw("life", kind), 1, each)) continue;
     const dice = diceOf(plan, "life", kind, "1");
-    lines({ ...dice, host: dice.one(plan.servers), at: dice.moment() });
+    lines({ ...dice, host: dice.pick(plan.servers), at: dice.randomTime() });
   }
 }
 
 /** The table of operator actions. Those that destroy data are rarer, because they often leave nothing to check. */
 const LIFE: Readonly<Record<string, Fault>> = {
   reload: fault(8, (dice) => {
-    const { add, at, host, uploads, levels, append, one, chance, lasting } = dice;
+    const { add, at, host, uploads, levels, append, pick: one, chance, randomDuration: lasting } = dice;
     const change = drawChange(dice);
     add(at, `reload ${host} ${change}`);
     if (change.startsWith("levels=")) {
@@ -38,7 +38,7 @@ const LIFE: Readonly<Record<string, Fault>> = {
   // Change a key on all servers or on only one, and sometimes restore it. A server that joins later gets the
   // cluster-wide keys.
   keys: fault(8, (dice) => {
-    const { add, at, host, servers, chance, lasting } = dice;
+    const { add, at, host, servers, chance, randomDuration: lasting } = dice;
     const [key, term, where] = [chance(1, 3) ? "known" : "second", drawTerm(dice), chance(1, 3) ? host : "*"];
     add(at, `keys ${where} ${key}=${term}`);
     const later = at + lasting();
@@ -47,7 +47,7 @@ const LIFE: Readonly<Record<string, Fault>> = {
       add(later + 5 * SECOND, `join n${servers.length + 5} peers=${servers.join()}`);
   }),
   // Create a foreign directory, either before any upload or at a path that receives an image later.
-  put: fault(14, ({ add, host, uploads, one, chance, ms, lasting }) => {
+  put: fault(14, ({ add, host, uploads, pick: one, chance, ms, randomDuration: lasting }) => {
     const { at, verb } = one(uploads);
     if (chance(1, 2)) return add(ms(1_000, 400), `put ${host} images ${verb.path}`);
     add(at, `put ${host} images ${verb.path}p`);
@@ -55,7 +55,7 @@ const LIFE: Readonly<Record<string, Fault>> = {
   }),
   // Mount a volume inside an image, which is then replaced, uploaded again, or left alone.
   mount: fault(10, (dice) => {
-    const { add, host, uploads, one, chance, lasting } = dice;
+    const { add, host, uploads, pick: one, chance, randomDuration: lasting } = dice;
     const { at, verb } = one(uploads);
     const mountedAt = at + SECOND + lasting() / 4;
     add(mountedAt, `mount ${host} ${drawVolume(dice)}`);
@@ -69,12 +69,12 @@ const LIFE: Readonly<Record<string, Fault>> = {
     if (chance(1, 3)) add(mountedAt + 2 * SECOND + lasting(), `restart ${host}`);
     add(mountedAt + 3 * SECOND + lasting(), chance(1, 2) ? `unmount ${host}` : `look ${host}`);
   }),
-  space: fault(14, ({ add, at, host, below, chance, lasting }) => {
+  space: fault(14, ({ add, at, host, below, chance, randomDuration: lasting }) => {
     const space = `space ${host} ${chance(3, 4) ? "images" : "indexes"}`;
     add(at, `${space} free=${below(300)}`);
     if (chance(1, 2)) add(at + lasting(), `${space} free=50000`);
   }),
-  images: fault(24, ({ add, at, victim, chance, lasting }) => {
+  images: fault(24, ({ add, at, victim, chance, randomDuration: lasting }) => {
     const [disk, only] = [chance(2, 3) ? "old" : "empty", chance(4, 5) ? "images" : "indexes"];
     if (disk === "old") add(at, `save ${victim}`);
     const crashAt = at + SECOND + lasting();
@@ -90,14 +90,14 @@ const LIFE: Readonly<Record<string, Fault>> = {
   }),
   // Extend the run, so that active faults outlast all other activity.
   late: fault(14, ({ add, below }) => add((30 + below(60)) * SECOND, { kind: "run" })),
-  look: fault(3, ({ add, servers, moment }) => servers.forEach((each) => add(moment(), `look ${each}`))),
+  look: fault(3, ({ add, servers, randomTime: moment }) => servers.forEach((each) => add(moment(), `look ${each}`))),
   // Change the source address of a server's datagrams, as the operating system may do on a host with several addresses.
-  speak: fault(14, ({ add, host, below, moment }) => {
+  speak: fault(14, ({ add, host, below, randomTime: moment }) => {
     for (let nth = 1 + below(3); nth > 0; nth--) add(moment(), `speak ${host} from=${below(4)}`);
   }),
   // Upload a file name that is not UTF-8. Servers accept it only once all peers have shown support, so never alongside
   // a 0.6.12 server.
-  bytes: fault(14, ({ add, at, host, uploads, one, below, chance }) => {
+  bytes: fault(14, ({ add, at, host, uploads, pick: one, below, chance }) => {
     const [{ verb }, content] = [one(uploads), NOT_TEXT + below(10)];
     if (chance(1, 2)) {
       add(0, `config ${host} old=yes`);
@@ -112,14 +112,14 @@ const LIFE: Readonly<Record<string, Fault>> = {
   }),
   folds: fault(14, ({ add, host }) => add(0, `config ${host} folds=yes`)),
   // Upload many versions in quick succession. Readers of each replaced version must still get their grace period.
-  versions: fault(40, ({ add, at, host, uploads, one }) => {
+  versions: fault(40, ({ add, at, host, uploads, pick: one }) => {
     const { verb } = one(uploads);
     const small = { ...verb, path: `${verb.path}n`, files: 1, bytes: 1, old: null, to: [host] };
     for (let nth = 0; nth < 12; nth++)
       add(at + nth * 130 * MILLISECOND, { ...small, client: `c${30 + nth}`, content: 200 + nth });
   }),
   // Make a server download a large image only from its peers, over slow links, and reset all its connections midway.
-  supply: fault(10, ({ add, at, host, servers, uploads, one, below, ms }) => {
+  supply: fault(10, ({ add, at, host, servers, uploads, pick: one, below, ms }) => {
     const [{ verb }, up, back] = [one(uploads), 500 + below(1_000), at + 5 * SECOND];
     const others = servers.filter((each) => each !== host);
     const large = { ...verb, client: "c46", path: `${verb.path}s`, files: 6, bytes: 600_000, old: null };
@@ -130,7 +130,7 @@ const LIFE: Readonly<Record<string, Fault>> = {
     for (const nth of [1, 2]) add(back + nth * ms(500, 1_000), `reset ${host} *`);
   }),
   record: fault(6, ({ add, at, host }) => add(at, `record ${host}`)),
-  names: fault(14, ({ add, at, host, servers, one, chance, ms }) => {
+  names: fault(14, ({ add, at, host, servers, pick: one, chance, ms }) => {
     const [name, leads] = [one(servers), one(["none", "both", "both"])];
     // Sometimes make the peer a 0.6.12 server, whose status page has fewer fields.
     if (leads === "both" && chance(1, 2)) add(0, `config ${name} old=yes`);
@@ -140,7 +140,7 @@ const LIFE: Readonly<Record<string, Fault>> = {
 };
 
 /** Returns a random option for the `reload` verb. */
-export function drawChange({ levels, append, one }: Dice): string {
+export function drawChange({ levels, append, pick: one }: Dice): string {
   return one([
     "broken=yes",
     "directory=no",
@@ -151,7 +151,7 @@ export function drawChange({ levels, append, one }: Dice): string {
 }
 
 /** Returns a random key validity for the `keys` verb. */
-export function drawTerm({ at, one, ms }: Dice & { readonly at: number }): string {
+export function drawTerm({ at, pick: one, ms }: Dice & { readonly at: number }): string {
   const end = `${at + ms(0, 5_000)}us`;
   return one(["no", "yes", "retired", end, end]);
 }

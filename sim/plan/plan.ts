@@ -81,7 +81,7 @@ function drawScript(seed: number, asked: number | null): Script {
 
   const rules = chance(draw("clean"), 1, CLEAN) ? drawRules(drawsOf(draw("clean", "rules"))) : null;
   const cleaned = rules !== null;
-  addUploads({ draw, servers, levels, append, skewed: isOn("skew"), cleaned, anyMoment, add });
+  addUploads({ draw, servers, levels, append, skewed: isOn("skew"), hasAutoClean: cleaned, uniformTime: anyMoment, add });
   const uploads = lines.flatMap(({ at, verb }) => (verb.kind === "upload" ? [{ at, verb }] : []));
   const paths = uploads.map(({ verb }) => verb.path);
   const busy = lines.map(({ at }) => at);
@@ -98,14 +98,14 @@ function drawScript(seed: number, asked: number | null): Script {
     victim,
     uploads,
     paths,
-    busy,
+    uploadTimes: busy,
     levels,
     append,
-    cleaned,
-    calm,
+    hasAutoClean: cleaned,
+    isFaultFree: calm,
     add,
-    moment,
-    lasting,
+    randomTime: moment,
+    randomDuration: lasting,
   };
   for (const [kind, [most, addOne]] of Object.entries(COMMON)) {
     const count = isOn(kind) ? 1 + below(draw(kind, "count"), most) : 0;
@@ -113,7 +113,7 @@ function drawScript(seed: number, asked: number | null): Script {
   }
   if (chance(draw("features"), 1, MIXED)) {
     const clients = [...new Set(uploads.map(({ verb }) => verb.client))];
-    addMixed({ draw, servers, clients, calm, moment, add });
+    addMixed({ draw, servers, clients, isFaultFree: calm, randomTime: moment, add });
   }
   if (rules !== null) addClean(plan, rules);
   // With auto-clean, all servers must recover. Images have so few copies that losing more would leave nothing to check.
@@ -121,13 +121,13 @@ function drawScript(seed: number, asked: number | null): Script {
   if (!calm) addRare(plan);
   addLife(plan, core !== undefined);
   if (!calm && !cleaned) addAgain(plan);
-  const versions = append || cleaned ? null : addVersions({ draw, servers, uploads, moment, add });
+  const versions = append || cleaned ? null : addVersions({ draw, servers, uploads, randomTime: moment, add });
   addCached({ draw, uploads, add });
   if (!calm && !append) addEmpty({ draw, uploads, add });
   if (!calm) addChanging({ draw, uploads, add });
   if (!calm) addClientTrouble({ draw, uploads, add });
   else if (!cleaned) addHalf({ draw, servers, uploads, add });
-  addReads({ draw, servers, uploads, calm, append, lasting, add });
+  addReads({ draw, servers, uploads, isFaultFree: calm, append, lasting, add });
   if (chance(draw("security"), 1, SECURED)) addSecurity(plan, lines);
   const isLong = !calm && chance(draw("long"), 1, LONG);
   if (isLong) {
@@ -138,7 +138,7 @@ function drawScript(seed: number, asked: number | null): Script {
   for (let nth = 0; nth < aims; nth++) {
     const dice = diceOf(plan, "aim", String(nth));
     const at = (isLong ? LONG_MICROS : 2 * BEGIN) + dice.below(120) * TICK;
-    addAim(dice, { seed, nth, at, path: dice.one(paths) });
+    addAim(dice, { seed, nth, at, path: dice.pick(paths) });
   }
   const hooks = chance(draw("hooks"), 1, HOOKED) ? addHooks(plan, lines) : null;
   const isBusy = !calm && chance(draw("busy"), 1, BUSY);
@@ -217,8 +217,8 @@ function drawRates(stream: Prng, lines: readonly Line[]): Pick<Cluster, "uploadR
 function drawCore({
   add,
   servers,
-  one: oneOf,
-  some,
+  pick: oneOf,
+  pickMany: some,
   below: upTo,
   chance: isDrawn,
   ms,

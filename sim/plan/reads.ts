@@ -14,13 +14,13 @@ export type ReadOptions = {
   readonly servers: readonly string[];
   readonly uploads: readonly { readonly at: number; readonly verb: UploadVerb }[];
   /** True if the scenario must contain no faults. */
-  readonly calm: boolean;
+  readonly isFaultFree: boolean;
   readonly append: boolean;
   readonly lasting: (stream: Prng) => number;
   readonly add: (at: number, verb: Verb) => void;
 };
 
-export function addReads({ draw, servers, uploads, calm, append, lasting, add }: ReadOptions): void {
+export function addReads({ draw, servers, uploads, isFaultFree: calm, append, lasting, add }: ReadOptions): void {
   if (!chance(draw("reads"), 1, READ)) return;
   const count = 1 + below(draw("reads", "count"), 2);
   for (let nth = 1; nth <= count; nth++) {

@@ -43,7 +43,7 @@ at 6s restart n3
 at 9s resume n1`,
 ];
 
-export function releaseStory({ at, below: upTo, one }: Draw): string {
+export function releaseStory({ at, below: upTo, pick: one }: Draw): string {
   const canary = one("", " canary=n3", " canary=n3", " canary=n3/n1", " canary=n3/n1");
   const hooks = `check=${one("yes", "yes", "2", "no")} after=${one("yes", "2", "2")}${one("", " hook-timeout=1s")}`;
   return `cluster 4 versions=${1 + upTo(3)} ${one(hooks, hooks, "")}

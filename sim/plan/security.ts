@@ -19,7 +19,7 @@ const STEP = 6 * SECOND;
 export function addSecurity(first: Plan, lines: readonly Line[]): void {
   const uploads = lines.flatMap(({ at, verb }) => (verb.kind === "upload" ? [{ at, verb }] : []));
   const plan = { ...first, uploads };
-  const { add, servers, calm, one, mixed, below, chance, ms, moment } = diceOf(plan, "security", "shape");
+  const { add, servers, isFaultFree: calm, pick: one, shuffled: mixed, below, chance, ms, randomTime: moment } = diceOf(plan, "security", "shape");
   const isOld = lines.some(({ verb }) => verb.kind === "config" && verb.old === true);
   const story = below(4);
   // Use mixed mode if there is a 0.6.12 server, because such a server cannot join a closed cluster.
@@ -28,7 +28,7 @@ export function addSecurity(first: Plan, lines: readonly Line[]): void {
     // Some servers are new: they have the key but no configured mode, so they adopt the mode of their peers.
     const fresh = diceOf(plan, "security", "new");
     const count = calm || fresh.chance(1, 3) ? 0 : 1 + fresh.below(Math.max(1, servers.length - 1));
-    for (const host of fresh.some(servers, count)) add(0, `secure ${host} mixed keys=K1 follows=yes`);
+    for (const host of fresh.pickMany(servers, count)) add(0, `secure ${host} mixed keys=K1 follows=yes`);
   } else {
     const steps = story === 1 ? CHANGE_OVER : ROTATION;
     if (story > 1) add(0, "secure * closed keys=K1");
@@ -60,7 +60,7 @@ export function addSecurity(first: Plan, lines: readonly Line[]): void {
  * Adds a client whose key is valid for only one base directory, and which queries which servers have an image there.
  */
 function addGuest(dice: Dice): void {
-  const { add, uploads, one, chance, ms } = dice;
+  const { add, uploads, pick: one, chance, ms } = dice;
   const { at, verb } = one(uploads);
   if (chance(2, 3)) add(at + ms(1_000, 8_000), `read c88 ${verb.path} servers=yes key=second ${from(dice)}`);
 }
@@ -77,12 +77,12 @@ function addLeaver(dice: Dice): void {
 
 /** Adds a client that tries to read an image with a key that no server knows. */
 function addStranger(dice: Dice): void {
-  const { add, uploads, one, chance, ms } = dice;
+  const { add, uploads, pick: one, chance, ms } = dice;
   const { at, verb } = one(uploads);
   const options = (): string => `list=${yesNo(chance(1, 2))} key=stranger others=${yesNo(chance(1, 2))}`;
   if (chance(1, 2)) add(at + ms(1_000, 8_000), `read c87 ${verb.path} ${options()} ${from(dice)}`);
 }
 
-function from({ servers, some, below }: Dice): string {
+function from({ servers, pickMany: some, below }: Dice): string {
   return `from ${some(servers, 1 + below(2)).join(" ")}`;
 }

@@ -70,7 +70,7 @@ export function storyOf(seed: number): Script | null {
   const text = story({
     at: (ms) => `at ${ms + below(stream, 50)}ms`,
     below: (bound) => below(stream, bound),
-    one: (...words) => words[below(stream, words.length)] ?? "",
+    pick: (...words) => words[below(stream, words.length)] ?? "",
   });
   const parsed = parseScript(
     `seed ${seed}\n${text}${isCalm ? "" : "\nat 1s link *>* loss=3/100 dup=5/100 late=500ms"}`,

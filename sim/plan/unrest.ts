@@ -11,7 +11,7 @@ import { drawsOf, verbOf } from "./dice.ts";
 const ROUNDS_MAX = 4;
 
 export function unrestOf({ seed, cluster }: Script): readonly Line[] {
-  const { below, chance, one, mixed, ms } = drawsOf(keyed(seed, "unrest"));
+  const { below, chance, pick: one, shuffled: mixed, ms } = drawsOf(keyed(seed, "unrest"));
   const servers = Array.from({ length: cluster.nodes }, (_, at) => `n${at + 1}`);
   const lines: Line[] = [];
   const add = (at: number, text: string): void => void lines.push({ at, verb: verbOf(text) });

@@ -24,16 +24,16 @@ const POWER = ["crash n1 disk=weak", "crash n1 disk=weak", "crash n1 disk=ordere
 const TROUBLES: readonly ((moment: Moment) => string)[] = [
   // Kill the server or cut its power while it recycles a spare tree, during or just after the commit, or while it trims
   // a replaced tree.
-  ({ at, one, below, time }) =>
+  ({ at, pick: one, below, time }) =>
     `${at(time - 100)} when n1 ${one(`preparing call=rename:${1 + below(8)}`, `committing call=*:${1 + below(150)}`, `cleaning call=*:${1 + below(40)}`)} ${one(...POWER)}\n${at(time + 2_500)} start n1`,
   ({ at, time }) => `${at(time + 400)} crash n1 disk=weak\n${at(time + 500)} start n1`,
   // Fail a disk call while the server prepares, commits or cleans up.
-  ({ at, one, below, time }) =>
+  ({ at, pick: one, below, time }) =>
     `${at(time - 100)} when n1 ${one("preparing", "committing", "cleaning")} call=*:${1 + below(60)} fail n1 ${one("rename", "sync", "*")} ${one("io", "no_space")} count=${1 + below(2)}`,
   // Corrupt a file of the first version, which has no spare tree yet, or of a later one. The third variant repairs it
   // by uploading the version again.
-  ({ at, one, below }) => `${at(2_500)} ${one("rot", "edit")} n1 images nth=${below(40)}`,
-  ({ at, one, below, time }) => `${at(time + 400)} ${one("rot", "edit")} n1 images nth=${below(40)}`,
+  ({ at, pick: one, below }) => `${at(2_500)} ${one("rot", "edit")} n1 images nth=${below(40)}`,
+  ({ at, pick: one, below, time }) => `${at(time + 400)} ${one("rot", "edit")} n1 images nth=${below(40)}`,
   ({ at, below, time, nth, upload }) =>
     `${at(time + 400)} rot n1 images nth=${below(40)}\n${at(time + 500)} ${upload(40 + nth, nth)}`,
   // Let another program add files to a replaced tree, both before and after the tree is trimmed.
@@ -42,7 +42,7 @@ const TROUBLES: readonly ((moment: Moment) => string)[] = [
   // Mount a volume in the current version, or in a replaced tree that would be recycled. The mount may outlast a
   // restart.
   (moment) => {
-    const { at, one, below, time, apartMs } = moment;
+    const { at, pick: one, below, time, apartMs } = moment;
     const mount = `${at(time + (below(2) === 0 ? 500 : apartMs - 200))} mount n1 ${drawVolume(moment)}`;
     return (
       mount +
@@ -67,7 +67,7 @@ const TROUBLES: readonly ((moment: Moment) => string)[] = [
 ];
 
 export function updateStory(draw: Draw): string {
-  const { at, below, one } = draw;
+  const { at, below, pick: one } = draw;
   const isScrubbed = below(5) === 0;
   const servers = isScrubbed ? 2 : 1 + below(2);
   const isQuick = isScrubbed || below(4) > 0;

@@ -21,8 +21,8 @@ export type UploadOptions = {
    * True if auto-clean is enabled. The run then uploads several images to one base directory, so that some must be
    * removed.
    */
-  readonly cleaned: boolean;
-  readonly anyMoment: (stream: Prng) => number;
+  readonly hasAutoClean: boolean;
+  readonly uniformTime: (stream: Prng) => number;
   readonly add: (at: number, verb: Verb) => void;
 };
 
@@ -45,7 +45,7 @@ const BLOCK_BYTES = 32_768;
 export const BEGIN = 1_500 * MILLISECOND;
 
 export function addUploads(options: UploadOptions): void {
-  const { draw, append, cleaned, add } = options;
+  const { draw, append, hasAutoClean: cleaned, add } = options;
   const naming = draw("names");
   const isOdd = !cleaned && !append && chance(naming, 1, ODDLY_NAMED);
   const oddly = isOdd ? one(naming, ODD_NAMES) : null;
@@ -84,7 +84,7 @@ function countOf(pattern: Pattern, stream: Prng): number {
 }
 
 /** Returns the time of the next upload. In the `burst` and `many` patterns, it often overlaps the previous upload. */
-function nextMoment(pattern: Pattern, before: number, stream: Prng, { anyMoment }: UploadOptions): number {
+function nextMoment(pattern: Pattern, before: number, stream: Prng, { uniformTime: anyMoment }: UploadOptions): number {
   switch (pattern) {
     case "few":
       return anyMoment(stream);

@@ -11,7 +11,7 @@ export type VersionsOptions = {
   readonly draw: (...identity: readonly string[]) => Prng;
   readonly servers: readonly string[];
   readonly uploads: readonly { readonly at: number; readonly verb: UploadVerb }[];
-  readonly moment: (stream: Prng) => number;
+  readonly randomTime: (stream: Prng) => number;
   readonly add: (at: number, verb: Verb) => void;
 };
 
@@ -22,7 +22,7 @@ const ALIKE = 3; // One in this many versions has one more file than the others.
 const CHANGED = 2; // One in this many of these runs has a partial upload, as from a writable mount.
 
 /** Sometimes adds a series of versions, and returns how many the servers retain. Returns null if it added nothing. */
-export function addVersions({ draw, servers, uploads, moment, add }: VersionsOptions): number | null {
+export function addVersions({ draw, servers, uploads, randomTime: moment, add }: VersionsOptions): number | null {
   const stream = draw("versions");
   if (!chance(stream, 1, KEEPING)) return null;
   const versions = 1 + below(stream, VERSIONS_MAX);

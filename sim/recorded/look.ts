@@ -15,9 +15,9 @@ import { type Parts, type Replayed, replay, type Step } from "./replay.ts";
 export type Looked = {
   readonly replayed: Replayed;
   /** The causal trace of the failure, one sentence per line. It is empty if the replay did not fail. */
-  readonly story: readonly string[];
+  readonly causalTrace: readonly string[];
   /** Describes the first step whose effects differ from the recording, or is null if there is none. */
-  readonly different: string | null;
+  readonly firstDivergence: string | null;
   readonly recording: Recording | null;
 };
 
@@ -25,7 +25,7 @@ type Host = ReturnType<Watched["hosts"]>[number];
 
 const TOLD_MAX = 2_000; // number of final events included in the causal trace
 const SHOWN_MAX = 4_000;
-const NO_DISK: Host["disk"] = { callCount: () => 0, roots: () => [], layers: () => [] };
+const NO_DISK: Host["disk"] = { callCount: () => 0, roots: () => [], listDurability: () => [] };
 
 const OWN = "own:0"; // a placeholder, because a server does not know its own address
 
@@ -35,7 +35,7 @@ export function look(parts: Parts, shown: boolean): Looked {
   const { steps, first, failed } = replayed;
   const from = steps - (shown ? SHOWN_MAX : TOLD_MAX);
   const begin = first?.mono ?? (0 as MonoMs);
-  const [differs] = replayed.different;
+  const [differs] = replayed.divergentSteps;
   const teller = createTeller();
   const recorder = createRecorder(blockNamesOf({ lines: [] }), {
     states: shown ? "all" : [],
@@ -62,7 +62,7 @@ export function look(parts: Parts, shown: boolean): Looked {
   }
 
   function senderOf({ event, node }: Step): string | null {
-    const links = node.links.conns;
+    const links = node.connections.conns;
     const from =
       event.kind === "datagram" ? event.from : event.kind === "frame" ? links.get(event.conn)?.address : null;
     return from === null || from === undefined ? null : meet(from, () => nameAt(node, from));
@@ -102,8 +102,8 @@ export function look(parts: Parts, shown: boolean): Looked {
   const run = { script: "", digest: "", steps, time, failure };
   return {
     replayed,
-    different,
-    story: failure === null ? [] : printStory(teller.tell(failure), failure),
+    firstDivergence: different,
+    causalTrace: failure === null ? [] : printStory(teller.explain(failure), failure),
     recording: shown ? recordingOf(run, teller, recorder, calm) : null,
   };
 }

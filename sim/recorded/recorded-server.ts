@@ -44,7 +44,7 @@ export function recorded(name: string, machine: Machine, state: NodeState, bags:
 
   function compare(): void {
     let known = "";
-    const { different, failed, ended, steps } = replay(
+    const { divergentSteps: different, failed, ended, steps } = replay(
       () => close(),
       ({ number, node }) => {
         if (number === STEPS) known = knownBy(node, bags);
@@ -96,13 +96,13 @@ export function recorded(name: string, machine: Machine, state: NodeState, bags:
  */
 export function knownBy(state: NodeState, bags: Known["bags"]): string {
   const { recent } = state.downloads;
-  const downloads = { ...state.downloads, recent: [...recent.keys()], sentIndexes: null };
-  const conns = [...state.links.conns].map(
+  const downloads = { ...state.downloads, recent: [...recent.keys()], pushedIndexes: null };
+  const conns = [...state.connections.conns].map(
     ([id, conn]) => [id, { ...conn, proof: conn.proof?.by ?? null }] as const,
   );
-  const links = { ...state.links, conns: new Map(conns) };
-  const trust = { ...state.trust, keys: null };
-  const known = { ...state, trust, publish: null, downloads, links };
+  const links = { ...state.connections, conns: new Map(conns) };
+  const trust = { ...state.auth, keys: null };
+  const known = { ...state, auth: trust, admission: null, downloads, connections: links };
   const before = [...contentsOf(state)].flatMap((each) =>
     each instanceof Uint8Array ? [[each, each.slice()] as const] : [],
   );

@@ -36,7 +36,7 @@ export type Replayed = {
   /** The error that the current kernel throws, and the step at which it does so. */
   readonly failed: { readonly error: string; readonly step: number } | null;
   /** The steps whose effects differ from the recording, up to the first failure. */
-  readonly different: readonly number[];
+  readonly divergentSteps: readonly number[];
 };
 
 const DIFFERENT_MAX = 1_000;
@@ -76,7 +76,7 @@ export function replay(parts: Parts, look: (step: Step) => void = () => {}): Rep
     }
   }
   const endedInStep = ended !== null && (effects !== null || (failed !== null && !wentOn));
-  return { steps, first, last, ended, endedInStep, failed, different };
+  return { steps, first, last, ended, endedInStep, failed, divergentSteps: different };
 }
 
 /** Upgrades a snapshot from an earlier release by giving missing fields their initial values. */
@@ -98,10 +98,10 @@ function upToDate(recorded: NodeState, now: Now): NodeState {
 function withParts(node: NodeState & Partial<Life & Pick<TrustState, "keys">>): NodeState {
   const { prng, operations, keys, ...parts } = node;
   if (prng === undefined || operations === undefined || keys === undefined) return node;
-  return { ...parts, life: { ...parts.life, prng, operations }, trust: { ...parts.trust, keys } };
+  return { ...parts, runtime: { ...parts.runtime, prng, operations }, auth: { ...parts.auth, keys } };
 }
-type Life = NodeState["life"];
-type TrustState = NodeState["trust"];
+type Life = NodeState["runtime"];
+type TrustState = NodeState["auth"];
 
 /** Fills in the fields that only `fresh` has, at the top level and one level down. */
 function completed(fresh: object, known: object): object {

@@ -87,9 +87,9 @@ export function betray(host: Host, how: readonly Lie[], { draws, links, network,
     frameOut(honest, conn, sent) {
       if (how.includes("silent")) return;
       const bytes = lieFor(how.includes("equivocate") ? backwards(honest) : honest);
-      const { lives } = host.station;
+      const { incarnation: lives } = host.station;
       const send = (): void => {
-        if (host.station.lives === lives) links.send(host.station, conn, bytes, sent);
+        if (host.station.incarnation === lives) links.send(host.station, conn, bytes, sent);
       };
       if (how.includes("slow")) timeline.after(SLOWNESS, send);
       else send();

@@ -15,7 +15,7 @@ import { hasRivals } from "./heal.ts";
  * `allowancesOf`.
  */
 export type Allowances = Record<"isOperated" | "isMixed", boolean> &
-  Record<"isSteady" | "isCalm" | "isNeverQuiet", () => boolean> &
+  Record<"isStable" | "isCalm" | "isNeverQuiet", () => boolean> &
   Record<"rounds" | "patience" | "unchecked" | "latest" | "slowest" | "slowestBound", () => number> &
   Record<"unheard", (host: string) => number>;
 
@@ -71,7 +71,7 @@ export function allowancesOf(cluster: Cluster): Allowances {
     const keeps = deeds.some((deed) => "append" in deed && deed.append === true);
     const robbed = deeds.some(isRobbery);
     const kept =
-      keeps || (script.cluster.append && (robbed || cluster.spoilt || cluster.hostile.size > 0))
+      keeps || (script.cluster.append && (robbed || cluster.hasDataLoss || cluster.hostile.size > 0))
         ? ABANDON
         : 0;
     const steps = deeds.reduce(
@@ -94,7 +94,7 @@ export function allowancesOf(cluster: Cluster): Allowances {
    * Returns the rescan backoff for an unreadable directory, which may be as long as the directory has been unreadable.
    */
   function unread(): number {
-    const since = world.timeline.now() - cluster.unreadSince;
+    const since = world.timeline.now() - cluster.unreadableSince;
     return since < 0 ? 0 : Math.max(UNREAD, since);
   }
 
@@ -183,7 +183,7 @@ export function allowancesOf(cluster: Cluster): Allowances {
     // A server permanently rejects a version whose files were modified during its check hook.
     const isEdited = has("edit");
     if (isEdited && script.cluster.hooks?.check != null) return true;
-    if (cluster.oracle.hooks.wasMisled() || cluster.oracle.isHalfReleased()) return true;
+    if (cluster.oracle.hooks.wasMisled() || cluster.oracle.hasAbandonedFirstRelease()) return true;
     // If a disk error blocks only a new signature, the listings differ for the whole of the maximum backoff.
     if (isSignedAgain() && script.lines.some(isObstacle)) return true;
     // Listings keep differing if servers retain different images, or disagree about the age of an image.
@@ -255,5 +255,5 @@ export function allowancesOf(cluster: Cluster): Allowances {
   }
 
   const times = { rounds, patience, unchecked, latest, slowest, slowestBound };
-  return { ...times, isOperated, isMixed, isSteady, isCalm, isNeverQuiet, unheard };
+  return { ...times, isOperated, isMixed, isStable: isSteady, isCalm, isNeverQuiet, unheard };
 }

@@ -145,7 +145,7 @@ function nodeProcess(spec: NodeSpec, { seed, now }: Start, limits: Limits): Proc
     page: servePage,
     http: createHttpHandler(state, spec.isOld === true, servePage),
     security: spec.security ?? OPEN,
-    isReconciling: () => [...state.reconcile.asking.values()].some(({ open }) => open === null),
+    isReconciling: () => [...state.antiEntropy.inFlight.values()].some(({ undecided: open }) => open === null),
     listens: "when_ready",
     offer: printOffer(spec.features),
     bags: UNORDERED,

@@ -39,26 +39,26 @@ import type { Fault } from "./failing-calls.ts";
 import { createWitness } from "./witness.ts";
 
 /** The host names in a peer file, and the addresses that they resolve to. */
-export type PeerNames = { readonly list: PeerList; readonly leads: Map<string, Leads> };
+export type PeerNames = { readonly list: PeerList; readonly resolutions: Map<string, Leads> };
 
 export type Cluster = {
   readonly script: Script;
   readonly world: World;
   readonly oracle: Oracle;
   /** The invariant checker of a custom protocol, or null when Ciruela is under test. */
-  readonly own: OwnJudge | null;
-  readonly watch: Watch;
-  readonly tally: Tally;
+  readonly customChecker: OwnJudge | null;
+  readonly whiteBox: Watch;
+  readonly coverage: Tally;
   readonly deliveries: Deliveries;
   /** Actions that are waiting for a server to enter a protocol phase. */
   readonly triggers: Triggers;
   readonly nodes: Map<string, NodeSpec>;
   readonly clients: Map<string, ClientSpec>;
   readonly readers: Readers;
-  readonly sites: Map<string, Site>;
+  readonly checkedServers: Map<string, Site>;
   readonly faults: Map<string, Fault[]>;
   /** Disk snapshots taken by the `save` verb, by server. */
-  readonly saved: Map<string, DiskImage>;
+  readonly diskSnapshots: Map<string, DiskImage>;
   /** Servers that have left the cluster, and servers that are Byzantine. */
   readonly left: Set<string>;
   readonly hostile: Set<string>;
@@ -70,15 +70,15 @@ export type Cluster = {
    * Clients whose upload was rejected after a message was corrupted. The rejection may be spurious, but they do not
    * retry that server.
    */
-  readonly misheard: Set<string>;
+  readonly spuriouslyRejected: Set<string>;
   /** The reason for each rejected upload, keyed by client name and server address. */
   readonly refused: Map<string, string>;
   /** Downloads that a server has aborted for a local reason, keyed by server, path and image. */
   readonly givenUp: Set<string>;
   /** Clients whose image a server has aborted or superseded. The server notifies them only once. */
-  readonly deserted: Set<string>;
+  readonly abandonedClients: Set<string>;
   /** Servers from which another program has deleted an image since they started. */
-  readonly robbed: Set<string>;
+  readonly withDeletedImages: Set<string>;
   /** The original peer file of each server whose peer file a fault has changed. */
   readonly peerFiles: Map<string, NodeSpec["peers"]>;
   /** By server: the peer file names whose DNS resolution the script has changed. */
@@ -86,18 +86,18 @@ export type Cluster = {
   /** By host name: the protocol features that are disabled from its next process start. */
   readonly disabled: Map<string, Features>;
   /** The security modes and cluster keys that the script has set, oldest first. */
-  readonly secured: SecureVerb[];
+  readonly securityChanges: SecureVerb[];
   /** Changes to signing keys that apply to all servers. The value is null for a removed key. */
   readonly commonKeys: Map<SigningKey, KeyRule | null>;
   readonly publicKeyOf: (key: SigningKey) => PublicKey;
   /** Returns the version that a client has signed, or null if it has not signed yet. */
   readonly signedBy: (client: string) => Signed | null;
   /** Time of the last wall clock step, by server. */
-  readonly steps: Map<string, number>;
+  readonly clockSteppedAt: Map<string, number>;
   /** Time of the last fault, by server or client name. */
   readonly disturbedAt: ReadonlyMap<string, number>;
   /** True if a fault has corrupted or destroyed a copy of an image. */
-  spoilt: boolean;
+  hasDataLoss: boolean;
   /** True once the fault phase of the run has ended. */
   healed: boolean;
   /** The time until which some disk call hangs. */
@@ -105,7 +105,7 @@ export type Cluster = {
   /** Time of the last hook timeout, or -Infinity if there was none. */
   hookFailedAt: number;
   /** The first time at which a server could not read a directory, or Infinity if that never happened. */
-  unreadSince: number;
+  unreadableSince: number;
   /** Total size of all uploads, in bytes. */
   bytes: number;
 };
@@ -124,30 +124,30 @@ export function createCluster(script: Script, cast: Cast, options: RunOptions): 
   const peerFiles = new Map<string, NodeSpec["peers"]>();
   const oracle = createOracle({
     db: DB,
-    speaks: cast.speaks,
+    runsKernel: cast.speaks,
     digest: (bytes) => crypto.digest(bytes),
     shared: (bytes) => crypto.shared(bytes),
     time: () => world.timeline.now(),
     isHostile: (host) => hostile.has(host),
-    isBesideOld(host) {
+    hasLegacyPeer(host) {
       const now = nodes.get(host)?.peers ?? [];
       const isOld = ({ name }: { readonly name: string }): boolean => nodes.get(name)?.isOld === true;
       const isAlways = [now, peerFiles.get(host) ?? now].every((peers) => peers.some(isOld));
       return isAlways && !script.lines.some(({ verb }) => deedOf(verb).kind === "peers");
     },
-    isUnharmed: isUnharmed(script),
+    isFaultFree: isUnharmed(script),
     ratesOf: (host) => nodes.get(host)?.settings,
     versionsOf: (host) => nodes.get(host)?.settings?.everywhere.keepVersions ?? 0,
     limits: { ...DEFAULT_LIMITS, ...script.cluster.limits },
-    places: {
-      ofBaseMax: script.cluster.limits?.downloadsPerBaseMax ?? DEFAULT_LIMITS.downloadsPerBaseMax,
+    downloadSlots: {
+      perBaseMax: script.cluster.limits?.downloadsPerBaseMax ?? DEFAULT_LIMITS.downloadsPerBaseMax,
       idleMs: script.cluster.limits?.requestMs ?? DEFAULT_LIMITS.requestMs,
     },
   });
   const publicKeys = new Map<SigningKey, PublicKey>();
   const secrecy = createSecrecy({
     isAt(host, address) {
-      const there = world.network.stationAt(address)?.name ?? "";
+      const there = world.network.endpointAt(address)?.name ?? "";
       return nodes.get(there)?.machine === nodes.get(host)?.machine;
     },
     isHostile: (host) => hostile.has(host),
@@ -187,7 +187,7 @@ export function createCluster(script: Script, cast: Cast, options: RunOptions): 
         triggers.performed(host.name, call.call, request);
         const site = sites.get(host.name);
         if (site !== undefined) oracle.performed(site, call, request);
-        if (call.call === "write" && ARRIVING.includes(request)) standstill.moved(host.name);
+        if (call.call === "write" && ARRIVING.includes(request)) standstill.recordProgress(host.name);
       },
       started(host) {
         standstill.started(host.name);
@@ -230,8 +230,8 @@ export function createCluster(script: Script, cast: Cast, options: RunOptions): 
         oracle.replaced(site, from === undefined ? null : disk);
       },
       traced(host, mark, fields) {
-        tally.marked(host.name, mark, String(fields["path"] ?? ""));
-        if (mark === "looks_again") cluster.unreadSince = Math.min(cluster.unreadSince, world.timeline.now());
+        tally.onTraceEvent(host.name, mark, String(fields["path"] ?? ""));
+        if (mark === "looks_again") cluster.unreadableSince = Math.min(cluster.unreadableSince, world.timeline.now());
         triggers.changed(host.name);
         if (cast.speaks) gaveWay(cluster, host, mark, fields);
         if (cast.speaks && mark === "recovered") historyBegins(cluster, host);
@@ -248,7 +248,7 @@ export function createCluster(script: Script, cast: Cast, options: RunOptions): 
         witness.logged(cluster, host, { kind: "mark", mark, fields });
         options.marked?.(host.name, mark, fields);
       },
-      repeated: () => tally.saw("news_in_several_packets"),
+      repeated: () => tally.countRareEvent("news_in_several_packets"),
       changed: (host) => triggers.changed(host.name),
       reported(host, report) {
         witness.reported(cluster, host, report);
@@ -274,16 +274,16 @@ export function createCluster(script: Script, cast: Cast, options: RunOptions): 
     ];
     return more.length === 0 ? phases : new Set([...phases, ...more]);
   });
-  world.network.onMishap((mishap) => {
+  world.network.onFault((mishap) => {
     const { kind, from, to } = mishap;
-    readers.mishap(mishap);
+    readers.onNetworkFault(mishap);
     if (kind === "flip") {
-      witness.doubt();
-      oracle.doubt();
+      witness.recordCorruptMessage();
+      oracle.allowCorruptMessages();
       for (const { name } of [from, to]) if (clients.has(name)) damaged.add(name);
     }
     if (kind !== "silent") counts.hit(kind, world.host(to.name) ?? null);
-    else if (from.state === "paused" || from.readsAt > world.timeline.now()) tally.saw("slow_reader_closed");
+    else if (from.state === "paused" || from.stalledUntil > world.timeline.now()) tally.countRareEvent("slow_reader_closed");
     options.mishap?.(mishap, world.timeline.cause());
   });
 
@@ -291,41 +291,41 @@ export function createCluster(script: Script, cast: Cast, options: RunOptions): 
 
   /** Unwraps encrypted datagrams, so that the checkers see plaintext. */
   function inPlain(host: Host, said: Said): Said {
-    if (cluster.secured.length === 0 || !nodes.has(host.name)) return said;
+    if (cluster.securityChanges.length === 0 || !nodes.has(host.name)) return said;
     const state = host.inspect() as NodeState | null;
     if (!cast.speaks || state === null) return said;
-    const count = Object.values(state.trust.refused).reduce((sum, each) => sum + each, 0);
-    const refusals = { count, isRunning: state.life.phase === "running" };
+    const count = Object.values(state.auth.refused).reduce((sum, each) => sum + each, 0);
+    const refusals = { count, isRunning: state.runtime.phase === "running" };
     return secrecy.stepped(host.name, said, refusals);
   }
 
   const signedBy = (client: string): Signed | null => witness.signed.get(client) ?? null;
-  const watch = createWatch({ script, world, oracle, nodes, sites, clients, hostile, signedBy }, cast.speaks);
+  const watch = createWatch({ script, world, oracle, nodes, checkedServers: sites, clients, hostile, signedBy }, cast.speaks);
   const cluster: Cluster = {
     script,
     world,
     oracle,
-    watch,
-    own,
-    tally,
+    whiteBox: watch,
+    customChecker: own,
+    coverage: tally,
     triggers,
     nodes,
     clients,
     readers,
-    sites,
+    checkedServers: sites,
     deliveries,
     faults: new Map(),
-    saved: new Map(),
+    diskSnapshots: new Map(),
     left,
-    steps,
+    clockSteppedAt: steps,
     disturbedAt,
     hostile,
     damaged,
-    misheard,
-    deserted,
+    spuriouslyRejected: misheard,
+    abandonedClients: deserted,
     refused,
     givenUp: new Set(),
-    robbed,
+    withDeletedImages: robbed,
     peerFiles,
     peerNames: new Map(),
     disabled: new Map(
@@ -333,7 +333,7 @@ export function createCluster(script: Script, cast: Cast, options: RunOptions): 
         at === 0 && verb.kind === "disable" ? [[verb.host, verb.features] as const] : [],
       ),
     ),
-    secured: securedAtFirst(script),
+    securityChanges: securedAtFirst(script),
     commonKeys: new Map(),
     publicKeyOf(key) {
       const known = publicKeys.get(key) ?? crypto.publicKeyOf(secretOf(script, key));
@@ -341,11 +341,11 @@ export function createCluster(script: Script, cast: Cast, options: RunOptions): 
       return known;
     },
     signedBy,
-    spoilt: false,
+    hasDataLoss: false,
     healed: false,
     hangsUntil: 0,
     hookFailedAt: -Infinity,
-    unreadSince: Infinity,
+    unreadableSince: Infinity,
     bytes: 0,
   };
   const standstill = watchStandstill(cluster);
@@ -353,7 +353,7 @@ export function createCluster(script: Script, cast: Cast, options: RunOptions): 
 }
 
 /** Returns the servers that must converge: the core servers that have not left and are not Byzantine. */
-export function coreSites({ sites, left, hostile, script }: Cluster): readonly Site[] {
+export function coreSites({ checkedServers: sites, left, hostile, script }: Cluster): readonly Site[] {
   return [...sites.values()].filter(
     ({ host }) => !left.has(host) && !hostile.has(host) && isCore(script, host),
   );

@@ -18,7 +18,7 @@ type Surroundings = {
   readonly script: Script;
   readonly world: World;
   readonly oracle: Oracle;
-  readonly sites: ReadonlyMap<string, Site>;
+  readonly checkedServers: ReadonlyMap<string, Site>;
   readonly healed: boolean;
   /** Time of the last hook timeout. */
   hookFailedAt: number;
@@ -29,12 +29,12 @@ const SOON = 20 * MILLISECOND;
 const LONG = 3;
 
 export function commandAt(cluster: Surroundings, host: string, run: HookRun, draw: Prng): Command {
-  const { script, oracle, sites, healed } = cluster;
+  const { script, oracle, checkedServers: sites, healed } = cluster;
   const own = sites.get(host);
   const rules = script.cluster.hooks;
   if (own === undefined || rules === undefined) throw new Error(`${host} has no commands`);
   const site = siteAt(own, run.place.path);
-  const number = numberIn(oracle.hooks.begins(site, run));
+  const number = numberIn(oracle.hooks.onHookStart(site, run));
   const limit = rules.timeout === null || healed ? null : rules.timeout;
   const usual = healed ? SOON : Math.max(SOON, rules.takes ?? 0);
   const micros =
@@ -45,7 +45,7 @@ export function commandAt(cluster: Surroundings, host: string, run: HookRun, dra
     micros: isLate ? limit : micros,
     end() {
       const end = isLate ? late(run) : endOf(rules, run, number);
-      oracle.hooks.ends(site, run, end);
+      oracle.hooks.onHookExit(site, run, end);
       return end;
     },
   };

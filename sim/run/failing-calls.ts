@@ -16,7 +16,7 @@ export type Fault = {
 /** The parts of the cluster state that error injection needs. */
 type Cluster = {
   readonly faults: ReadonlyMap<string, readonly Fault[]>;
-  readonly tally: Tally;
+  readonly coverage: Tally;
   readonly oracle: Pick<Oracle, "disturbed">;
 };
 
@@ -30,10 +30,10 @@ export function watchFaults(cluster: Cluster, host: Host): void {
     );
     if (fault === undefined) return null;
     fault.left -= 1;
-    cluster.tally.hit(fault.code, host);
+    cluster.coverage.hit(fault.code, host);
     cluster.oracle.disturbed(host.name);
     const sight = sightOf(call, fault.code);
-    if (sight !== null) cluster.tally.saw(sight);
+    if (sight !== null) cluster.coverage.countRareEvent(sight);
     return fault.code;
   });
 }

@@ -27,7 +27,7 @@ const YEAR = 8_766 * HOUR;
 
 /** Executes one action. Returns false if it had no effect, for example because its target does not exist. */
 export function perform(cluster: Cluster, cast: Cast, verb: Exclude<Verb, WhenVerb>): boolean {
-  const { world, nodes, tally } = cluster;
+  const { world, nodes, coverage: tally } = cluster;
   const { network, links } = world;
   switch (verb.kind) {
     case "run":
@@ -47,7 +47,7 @@ export function perform(cluster: Cluster, cast: Cast, verb: Exclude<Verb, WhenVe
     }
     case "reset":
     case "halve": {
-      const ended = links[verb.kind](verb.from, verb.to);
+      const ended = links[verb.kind === "halve" ? "makeHalfOpen" : "reset"](verb.from, verb.to);
       const at = [verb.from, verb.to]
         .map((name) => world.host(name))
         .find((host) => host?.state() !== "down");
@@ -93,7 +93,7 @@ export function perform(cluster: Cluster, cast: Cast, verb: Exclude<Verb, WhenVe
     case "crash":
       return crash(cluster, host, verb.disk, verb.only);
     case "save":
-      cluster.saved.set(host.name, host.disk.snapshot());
+      cluster.diskSnapshots.set(host.name, host.disk.snapshot());
       return nodes.has(host.name);
     case "start":
       // Only servers can be started. A client that has exited stays down.
@@ -127,13 +127,13 @@ export function perform(cluster: Cluster, cast: Cast, verb: Exclude<Verb, WhenVe
     case "stall":
       if (host.state() === "down") return false;
       hit();
-      host.station.readsAt = world.timeline.now() + verb.lasting;
+      host.station.stalledUntil = world.timeline.now() + verb.lasting;
       return true;
     case "clock":
       hit();
-      if (Math.abs(verb.step) >= YEAR) tally.saw("clock_stepped_years");
-      else if (Math.abs(verb.step) >= HOUR) tally.saw("clock_stepped_hours");
-      cluster.steps.set(host.name, world.timeline.now());
+      if (Math.abs(verb.step) >= YEAR) tally.countRareEvent("clock_stepped_years");
+      else if (Math.abs(verb.step) >= HOUR) tally.countRareEvent("clock_stepped_hours");
+      cluster.clockSteppedAt.set(host.name, world.timeline.now());
       cluster.oracle.clockSet(host.name, Math.round(verb.step / MILLISECOND), world.timeline.now());
       host.clock.stepWall(Math.round(verb.step / MILLISECOND));
       host.clock.setDrift(verb.drift);
@@ -171,7 +171,7 @@ export function perform(cluster: Cluster, cast: Cast, verb: Exclude<Verb, WhenVe
     case "betray":
       hit();
       cluster.hostile.add(host.name);
-      cluster.oracle.doubt();
+      cluster.oracle.allowCorruptMessages();
       betray(host, verb.how, world);
       return true;
     default:
@@ -182,7 +182,7 @@ export function perform(cluster: Cluster, cast: Cast, verb: Exclude<Verb, WhenVe
 function keep(cluster: Cluster, verb: Extract<Deed, { kind: "keep" }>): boolean {
   const { host } = verb;
   if (!setKeepList(cluster, host, verb)) return false;
-  cluster.tally.hit("keep", cluster.world.host(host) ?? null);
+  cluster.coverage.hit("keep", cluster.world.host(host) ?? null);
   return true;
 }
 
@@ -191,7 +191,7 @@ function toAll(cluster: Cluster, verb: Extract<Deed, { kind: "crash" | "start" }
   for (const host of cluster.nodes.keys()) {
     const known = cluster.world.host(host);
     if (verb.kind === "crash" && known !== undefined && known.state() !== "down") {
-      cluster.tally.hit("mass_crash", known);
+      cluster.coverage.hit("mass_crash", known);
       met = crash(cluster, known, verb.disk) || met;
     } else if (verb.kind === "start" && known?.state() === "down" && !cluster.left.has(host)) {
       known.start();
@@ -205,8 +205,8 @@ function toAll(cluster: Cluster, verb: Extract<Deed, { kind: "crash" | "start" }
 function rename(cluster: Cluster, host: Host, machine: string): void {
   const spec = cluster.nodes.get(host.name);
   if (spec === undefined) return;
-  cluster.tally.hit("machine", host);
-  cluster.tally.saw("machine_changed");
+  cluster.coverage.hit("machine", host);
+  cluster.coverage.countRareEvent("machine_changed");
   cluster.nodes.set(host.name, { ...spec, machine: machineOf(machine) });
 }
 
@@ -223,7 +223,7 @@ function disable(
 
 /** Alternately cuts and heals a link, until the action's duration or the fault phase ends. */
 function flap(cluster: Cluster, verb: Extract<Deed, { kind: "flap" }>): boolean {
-  const { world, tally } = cluster;
+  const { world, coverage: tally } = cluster;
   const { network, timeline } = world;
   const { from, to, every } = verb;
   const ends = timeline.now() + verb.lasting;
@@ -245,7 +245,7 @@ function bothWays(a: string, b: string): Ways {
   ];
 }
 
-function split({ world, tally, nodes }: Cluster, { from, to }: Extract<Deed, { kind: "split" }>): boolean {
+function split({ world, coverage: tally, nodes }: Cluster, { from, to }: Extract<Deed, { kind: "split" }>): boolean {
   const { network } = world;
   const done = network.cut(from.flatMap((a) => to.flatMap((b) => bothWays(a, b)))) > 0;
   const named = new Set([...from, ...to]);
@@ -259,7 +259,7 @@ function join(cluster: Cluster, cast: Cast, verb: Extract<Deed, { kind: "join" }
   const known = world.host(verb.host);
   if (known === undefined) {
     const host = addNode(cluster, cast, verb.host, verb.peers, verb.machine);
-    cluster.tally.hit(verb.machine === null ? "join" : "clone", host);
+    cluster.coverage.hit(verb.machine === null ? "join" : "clone", host);
     host.start();
     return true;
   }
@@ -268,17 +268,17 @@ function join(cluster: Cluster, cast: Cast, verb: Extract<Deed, { kind: "join" }
     if (name === verb.host) setPeers(cluster, name, peerFileOf(name, verb.peers));
     else setPeers(cluster, name, [...peers, ...peerFileOf(name, [verb.host])]);
   }
-  cluster.tally.hit("rejoin", known);
+  cluster.coverage.hit("rejoin", known);
   known.start();
   return true;
 }
 
 /** Stops a server and removes it from every peer file. */
 export function leave(cluster: Cluster, host: Host): boolean {
-  const { nodes, sites, oracle, left } = cluster;
+  const { nodes, checkedServers: sites, oracle, left } = cluster;
   const site = sites.get(host.name);
   if (site === undefined || left.has(host.name)) return false;
-  cluster.tally.hit("leave", host);
+  cluster.coverage.hit("leave", host);
   left.add(host.name);
   oracle.forget(site);
   host.crash("kept");
@@ -295,7 +295,7 @@ export function leave(cluster: Cluster, host: Host): boolean {
 }
 
 function crash(cluster: Cluster, host: Host, how: string, only?: Place): boolean {
-  const { world, saved, nodes, tally } = cluster;
+  const { world, diskSnapshots: saved, nodes, coverage: tally } = cluster;
   if (how === "weak" || how === "ordered" || how === "kept") {
     if (host.state() === "down") return false;
     tally.hit(`crash_${how}`, host);
@@ -310,7 +310,7 @@ function crash(cluster: Cluster, host: Host, how: string, only?: Place): boolean
     only === undefined ? whole : withOne(host.disk.snapshot(), only === "images" ? IMAGES : DB, whole);
   tally.hit(how === "empty" || how === "old" ? `disk_${how}` : "disk_copied", host);
   host.crash({ disk, name: how });
-  cluster.spoilt = true;
+  cluster.hasDataLoss = true;
   return true;
 }
 
@@ -328,7 +328,7 @@ function withOne(here: DiskImage, root: RootName, from: DiskImage | null): DiskI
  * stage and switching to it.
  */
 function damage(cluster: Cluster, host: Host, verb: Extract<Deed, { kind: "rot" | "edit" }>): boolean {
-  const site = cluster.sites.get(host.name);
+  const site = cluster.checkedServers.get(host.name);
   if (site === undefined || host.requests().has("commit")) return false;
   if (verb.kind === "rot" && verb.place === "images" && isHeldAt(host)) return false;
   const root = verb.place === "images" ? IMAGES : DB;
@@ -336,8 +336,8 @@ function damage(cluster: Cluster, host: Host, verb: Extract<Deed, { kind: "rot" 
   const only = verb.place === "images" ? "" : "indexes/";
   const path = host.disk.damage(root, verb.nth, (bound) => below(stream, bound), verb.kind, only);
   if (path === null) return false;
-  cluster.tally.hit(verb.kind, host);
-  cluster.spoilt = true;
+  cluster.coverage.hit(verb.kind, host);
+  cluster.hasDataLoss = true;
   if (verb.place === "images") cluster.oracle.damaged(site, path);
   else cluster.oracle.indexDamaged(site);
   return true;
@@ -354,13 +354,13 @@ function litter(host: Host, nth: number): boolean {
 }
 
 function remove(cluster: Cluster, host: Host, path: string): boolean {
-  const site = cluster.sites.get(host.name);
+  const site = cluster.checkedServers.get(host.name);
   const inside = byteStringOfText(path.slice(KEY.length + 2));
   if (site === undefined || host.requests().has("commit") || !host.disk.deleteTree(IMAGES, inside))
     return false;
-  cluster.tally.hit("remove", host);
-  cluster.robbed.add(host.name);
-  cluster.spoilt = true;
+  cluster.coverage.hit("remove", host);
+  cluster.withDeletedImages.add(host.name);
+  cluster.hasDataLoss = true;
   cluster.oracle.forget(site, path);
   return true;
 }

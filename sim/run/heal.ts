@@ -34,14 +34,14 @@ export function heal(cluster: Cluster): void {
     host.unhang();
     freeSpace(cluster, host);
     unmountVolumes(cluster, host);
-    host.station.readsAt = 0;
+    host.station.stalledUntil = 0;
     if (!nodes.has(name) || cluster.left.has(name)) continue;
     const error = host.clock.errorMs();
     if (Math.abs(error) > CLOCK_ERROR_MS_MAX) {
       host.clock.stepWall(-error);
       cluster.oracle.clockSet(name, -error, world.timeline.now());
     }
-    if (cluster.robbed.has(name)) host.crash("kept"); // a restart makes the server detect its deleted images
+    if (cluster.withDeletedImages.has(name)) host.crash("kept"); // a restart makes the server detect its deleted images
     host.start();
   }
 }
@@ -85,7 +85,7 @@ function healPeerFiles(cluster: Cluster, heals: (name: string) => boolean): void
     script.cluster.core !== undefined;
   const hasForeign = script.lines.some(({ verb }) => deedOf(verb).kind === "put");
   const conflicts = script.cluster.append && (hasRivals(cluster) || hasForeign);
-  if (cluster.hostile.size > 0 || cluster.spoilt || differing || conflicts || (alone && members.length > 1)) {
+  if (cluster.hostile.size > 0 || cluster.hasDataLoss || differing || conflicts || (alone && members.length > 1)) {
     for (const name of members) if (heals(name)) setPeers(cluster, name, peerFileOf(name, members));
   }
 }

@@ -17,7 +17,7 @@ type Cluster = {
   readonly oracle: Oracle;
   readonly nodes: ReadonlyMap<string, NodeSpec>;
   readonly clients: ReadonlyMap<string, ClientSpec>;
-  readonly sites: ReadonlyMap<string, Site>;
+  readonly checkedServers: ReadonlyMap<string, Site>;
 };
 
 /** Returns the committed image at a path, or null if there is none. */
@@ -35,13 +35,13 @@ export function isHeldAt(host: Host): boolean {
 export function historyEnds(cluster: Cluster, host: Host): void {
   // Skip a process that has not finished recovery, because it does not know its history yet.
   if (!cluster.nodes.has(host.name) || host.station.state === "closed") return;
-  const isClear = host.requests().size === 0 && cluster.sites.get(host.name)?.isChanged === false;
-  cluster.oracle.histories.ends(host.name, isClear ? keptBy(cluster, host) : null);
+  const isClear = host.requests().size === 0 && cluster.checkedServers.get(host.name)?.isChanged === false;
+  cluster.oracle.histories.recordExit(host.name, isClear ? keptBy(cluster, host) : null);
 }
 
 export function historyBegins(cluster: Cluster, host: Host): void {
   // A server that was reconfigured while it was down correctly omits the versions of paths that it no longer serves.
-  if (cluster.sites.get(host.name)?.isChanged === true) return;
+  if (cluster.checkedServers.get(host.name)?.isChanged === true) return;
   cluster.oracle.histories.recovered(host.name, keptBy(cluster, host));
 }
 
@@ -56,10 +56,10 @@ export function judgeHistories(cluster: Cluster, sites: readonly Site[]): void {
     const host = world.host(site.host);
     if (host === undefined || host.state() !== "running") continue;
     if (!isShort && !site.isChanged && site.clean === null && keepsVersions(cluster, site.host))
-      oracle.histories.rests(site, keptBy(cluster, host));
+      oracle.histories.checkQuiescent(site, keptBy(cluster, host));
     const { problems } = pageAt(host, "/status/") as { readonly problems: readonly { about: string }[] };
     const isTold = (path: string): boolean => problems.some(({ about }) => about === `hooks of ${path}`);
-    const untold = oracle.hooks.keptOut(site).find((path) => !isTold(path));
+    const untold = oracle.hooks.rejectedPaths(site).find((path) => !isTold(path));
     if (untold !== undefined)
       throw new Violation(
         "refusal_untold",
@@ -78,7 +78,7 @@ function keptBy(cluster: Cluster, host: Host): readonly KeptRow[] {
   return [...paths].flatMap((path) => {
     const page = pageAt(host, historyPagePath(path as VPath)) as HistoryPage | null;
     return (page?.versions ?? []).flatMap(({ image, state, taken_back }) =>
-      state === "kept" ? [{ path, image, isTakenBack: taken_back }] : [],
+      state === "kept" ? [{ path, image, isRolledBack: taken_back }] : [],
     );
   });
 }

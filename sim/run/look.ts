@@ -16,7 +16,7 @@ const AGAIN = 2 * SECOND;
 /** Checks a server's status pages. Returns false if the server is not serving them. */
 export function lookAt(cluster: Cluster, host: Host): boolean {
   const { world, script } = cluster;
-  if (host.station.ear.page("/status/") === null) return false;
+  if (host.station.handler.page("/status/") === null) return false;
   readAllPages(host);
   const wrong = wrongAt(cluster, host);
   if (wrong === null || script.cluster.turn !== undefined) return true;
@@ -35,7 +35,7 @@ function readAllPages(host: Host): void {
     throw new Violation("wrong_page", `${host.name} lists the endpoint ${missing}, but does not serve it`);
 }
 
-function wrongAt({ oracle, sites, nodes, spoilt, hostile, faults }: Cluster, host: Host): string | null {
+function wrongAt({ oracle, checkedServers: sites, nodes, hasDataLoss: spoilt, hostile, faults }: Cluster, host: Host): string | null {
   const [site, spec] = [sites.get(host.name), nodes.get(host.name)];
   if (site === undefined || spec === undefined || spoilt || hostile.has(host.name)) return null;
   if (host.state() !== "running") return null;
@@ -45,7 +45,7 @@ function wrongAt({ oracle, sites, nodes, spoilt, hostile, faults }: Cluster, hos
   const hasFailed = (faults.get(host.name) ?? []).some(({ left, count }) => left < count);
   const isSteady = !hasFailed && !CHANGING.some((kind) => host.requests().has(kind as never));
   const keys = [...(spec.beside ?? []), ...spec.directories].map(({ key }) => key);
-  return oracle.wrongPage(site, keys, isSteady, (path) => pageAt(host, path));
+  return oracle.findStatusPageError(site, keys, isSteady, (path) => pageAt(host, path));
 }
 
 /** Checks that the readiness probe succeeds exactly while the server accepts connections and is not stopping. */

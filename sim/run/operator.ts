@@ -63,7 +63,7 @@ export function operate(cluster: Cluster, cast: Cast, host: Host, verb: LifeVerb
     case "put":
       return put(cluster, host, verb.path);
     case "space": {
-      cluster.tally.hit("space", host);
+      cluster.coverage.hit("space", host);
       const root = verb.place === "images" ? (spec.directories[0]?.root ?? IMAGES) : null;
       // A new identity tells the server that a different file system, with the same contents, is mounted there.
       const identity = `with ${verb.free} MiB`;
@@ -88,14 +88,14 @@ export function operate(cluster: Cluster, cast: Cast, host: Host, verb: LifeVerb
     case "secure":
       return secure(cluster, verb);
     case "deceive":
-      cluster.tally.hit("deceive", host);
+      cluster.coverage.hit("deceive", host);
       deceive(cluster.world, host, verb.lasting, () => cluster.healed);
       return true;
     case "speak":
-      host.station.speaksFrom = verb.address === 0 ? host.station.address : otherAddress(host, verb.address);
+      host.station.sourceAddress = verb.address === 0 ? host.station.address : otherAddress(host, verb.address);
       // The server also receives at its new source address.
-      cluster.world.network.addAddress(host.station, host.station.speaksFrom);
-      cluster.tally.hit("speak", host);
+      cluster.world.network.addAddress(host.station, host.station.sourceAddress);
+      cluster.coverage.hit("speak", host);
       return true;
     default:
       return unreachable(verb);
@@ -168,11 +168,11 @@ function tellSpace(cluster: Cluster, host: Host): void {
 /** Applies a new configuration to a server: a running process is notified, and later processes start with it. */
 function change(cluster: Cluster, cast: Cast, host: Host, spec: NodeSpec): boolean {
   const before = cluster.nodes.get(host.name);
-  cluster.tally.hit(before?.keys === spec.keys ? "reload" : "keys", host);
+  cluster.coverage.hit(before?.keys === spec.keys ? "reload" : "keys", host);
   cluster.nodes.set(host.name, spec);
   setSite(cluster, spec);
-  const site = cluster.sites.get(host.name);
-  if (site !== undefined && before?.hooks !== spec.hooks) cluster.oracle.hooks.changed(site);
+  const site = cluster.checkedServers.get(host.name);
+  if (site !== undefined && before?.hooks !== spec.hooks) cluster.oracle.hooks.recordReconfigured(site);
   const events: readonly Event[] = [...(cast.told?.(spec) ?? []), ...keepLists(spec)];
   for (const event of events) host.feed(event);
   return true;
@@ -191,14 +191,14 @@ function ruleOf(
 
 /** Creates a foreign directory at an image path, unless the path is occupied or a commit is running. */
 function put(cluster: Cluster, host: Host, path: string): boolean {
-  const site = cluster.sites.get(host.name);
+  const site = cluster.checkedServers.get(host.name);
   const inside = byteStringOfText(path.slice(KEY.length + 2));
   if (site === undefined || host.requests().has("commit") || host.disk.subtree(IMAGES, inside) !== null)
     return false;
   host.disk.setFaultHook(null);
   putForeign(host.disk, IMAGES, inside, host.name, path);
   watchFaults(cluster, host);
-  cluster.tally.hit("put", host);
-  cluster.oracle.put(site, path);
+  cluster.coverage.hit("put", host);
+  cluster.oracle.recordForeignDirectory(site, path);
   return true;
 }

@@ -27,7 +27,7 @@ export function deceive(
   const until = timeline.now() + lasting;
   const isPast = (): boolean => timeline.now() >= until || isOver();
   network.tap((letter) => {
-    const kept = letter.to === station || letter.from === station.speaksFrom ? letters : others;
+    const kept = letter.to === station || letter.from === station.sourceAddress ? letters : others;
     kept[kept.length < KEPT_MAX ? kept.length : below(draws.next("recorded", name), KEPT_MAX)] = letter;
     return !isPast();
   });

@@ -39,7 +39,7 @@ export type OwnPromises = {
 /** Reports that a `--cast` file misuses the API. This is not a protocol failure, so there is no script to shrink. */
 export class Mistake extends Error {}
 
-export type OwnJudge = { stepped(): void; ends(): void };
+export type OwnJudge = { stepped(): void; checkAtEnd(): void };
 
 /** The trace event logged when a server's timer is repeatedly due immediately. */
 export const ALWAYS_DUE = "always_due";
@@ -89,7 +89,7 @@ export function createOwnJudge(
 
   return {
     stepped: () => judge("check", "own_promise"),
-    ends() {
+    checkAtEnd() {
       if (own.atEnd === undefined) return;
       world().runUntil(world().timeline.now() + SETTLING);
       judge("atEnd", "own_end");

@@ -29,10 +29,10 @@ export function setLeads(cluster: Cluster, host: Host, name: string, leads: Lead
   if (cluster.healed || spec?.peers.some((peer) => peer.name === name) !== true) return false;
   if (leads === "both") addSecond(cluster, name);
   const known = cluster.peerNames.get(host.name);
-  const names = known ?? { list: createPeerList(), leads: new Map<string, Leads>() };
-  names.leads.set(name, leads);
+  const names = known ?? { list: createPeerList(), resolutions: new Map<string, Leads>() };
+  names.resolutions.set(name, leads);
   askAgain(names.list);
-  cluster.tally.hit("peers", host);
+  cluster.coverage.hit("peers", host);
   if (known !== undefined) return true;
   cluster.peerNames.set(host.name, names);
   const texts = [...new Set(spec.peers.map((peer) => peer.name))];
@@ -45,7 +45,7 @@ export function setLeads(cluster: Cluster, host: Host, name: string, leads: Lead
   return true;
 }
 
-function tick(cluster: Cluster, host: Host, { list, leads }: PeerNames): void {
+function tick(cluster: Cluster, host: Host, { list, resolutions: leads }: PeerNames): void {
   const { world } = cluster;
   if (cluster.healed) return;
   for (const { text } of dueNames(list, host.clock.now().mono))
@@ -53,7 +53,7 @@ function tick(cluster: Cluster, host: Host, { list, leads }: PeerNames): void {
       learned(list, text, addressesOf(text, leads.get(text) ?? "one"), host.clock.now().mono);
       tell(cluster, host, list);
     });
-  world.timeline.after(TICK, () => tick(cluster, host, { list, leads }));
+  world.timeline.after(TICK, () => tick(cluster, host, { list, resolutions: leads }));
 }
 
 /**
@@ -62,7 +62,7 @@ function tick(cluster: Cluster, host: Host, { list, leads }: PeerNames): void {
  */
 function tell(cluster: Cluster, host: Host, list: PeerList): void {
   const spec = cluster.nodes.get(host.name);
-  const isOpen = [...list.rows.values()].some(({ asking }) => asking);
+  const isOpen = [...list.resolutions.values()].some(({ isResolving: asking }) => asking);
   const news = cluster.healed || isOpen ? null : newsOf(list, host.clock.now().mono);
   if (spec === undefined || news === null) return;
   if (!cluster.peerFiles.has(host.name)) cluster.peerFiles.set(host.name, spec.peers);

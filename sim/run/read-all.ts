@@ -12,14 +12,14 @@ const WAIT_MAX = 200 * SECOND;
  */
 const TURNS = 8;
 
-export function readAll({ spoilt, oracle, world }: Cluster, sites: readonly Site[], limits: Limits): void {
+export function readAll({ hasDataLoss: spoilt, oracle, world }: Cluster, sites: readonly Site[], limits: Limits): void {
   const pause = (limits.scrubAfterMs + limits.scrubEveryMs) * MILLISECOND;
   const isRegular = pause <= WAIT_MAX;
-  if (!spoilt || oracle.unfoundDamage(sites, isRegular) === null) return;
-  const rounds = TURNS * (1 + oracle.readingOf(sites, limits.scrubBlocks));
+  if (!spoilt || oracle.findUndetectedDamage(sites, isRegular) === null) return;
+  const rounds = TURNS * (1 + oracle.scrubRequestsOf(sites, limits.scrubBlocks));
   const wait = (isRegular ? pause : 0) + rounds * limits.gossipIntervalMs * MILLISECOND;
   if (wait > WAIT_MAX) return;
   world.runUntil(world.timeline.now() + wait);
-  const unfound = oracle.unfoundDamage(sites, isRegular);
+  const unfound = oracle.findUndetectedDamage(sites, isRegular);
   if (unfound !== null) throw new Violation("damage_unfound", unfound);
 }

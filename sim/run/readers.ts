@@ -50,7 +50,7 @@ type Cluster = {
   readonly world: World;
   readonly nodes: ReadonlyMap<string, Pick<NodeSpec, "security" | "settings">>;
   readonly oracle: Oracle;
-  readonly sites: ReadonlyMap<string, Site>;
+  readonly checkedServers: ReadonlyMap<string, Site>;
   readonly hostile: ReadonlySet<string>;
   readonly disabled: ReadonlyMap<string, Features>;
   readonly publicKeyOf: (key: SigningKey) => PublicKey;
@@ -65,7 +65,7 @@ type Client = {
   /** Servers that the client can reach only through a relay, and that have had no fault since the read began. */
   readonly behindRelay: Set<string>;
   /** The server that the client is connected to, and the time of the last message from it. */
-  server: { readonly name: string; readonly conn: ConnId; heardAt: number } | null;
+  server: { readonly name: string; readonly conn: ConnId; lastSeenAt: number } | null;
   /** A silent server that the client stayed connected to for too long. */
   silent: string | null;
   /** The tree that each of the client's servers had at the path when the read began. */
@@ -74,18 +74,18 @@ type Client = {
   readonly isShutOut: boolean;
   /** True if a fault has hit the client's own host. */
   isDisturbed: boolean;
-  told: Told | null;
+  result: Told | null;
   /** The checker for block requests, if the client keeps a version open. */
   blocks: WantedBlocks | null;
 };
 
-function treeOf({ sites, hostile }: Cluster, server: string, { path }: ReadVerb): Subtree | null {
+function treeOf({ checkedServers: sites, hostile }: Cluster, server: string, { path }: ReadVerb): Subtree | null {
   const site = hostile.has(server) ? undefined : sites.get(server);
   return site === undefined ? null : treeAt(site, path);
 }
 
 /** Returns true if a volume is mounted on a file of the image, or on one of its parent directories. */
-function isCovered({ sites }: Cluster, server: string, { path }: ReadVerb, file: string): boolean {
+function isCovered({ checkedServers: sites }: Cluster, server: string, { path }: ReadVerb, file: string): boolean {
   const site = sites.get(server);
   if (site === undefined) return false;
   const full = `/${insideOf(site, path)}/${file}/`;
@@ -103,7 +103,7 @@ export type Readers = {
   start(cluster: Cluster, cast: Cast, verb: ReadVerb): boolean;
   /** Records that a fault has hit a server or a client. */
   disturbed(kind: string, host: Host | null): void;
-  mishap(mishap: Mishap): void;
+  onNetworkFault(mishap: Mishap): void;
   stepped(cluster: Cluster, host: Host, event: Event): void;
   /** Re-evaluates the running reads after a server's reachability or contents have changed. */
   changed(cluster: Cluster): void;
@@ -134,7 +134,7 @@ export function createReaders(): Readers {
   }
 
   /** Returns true if the server is in closed mode and does not trust the client's only key. */
-  function isClosedTo({ nodes, sites }: Cluster, { spec }: Client, name: string): boolean {
+  function isClosedTo({ nodes, checkedServers: sites }: Cluster, { spec }: Client, name: string): boolean {
     const { key } = spec.read;
     const isClosed = nodes.get(name)?.security?.mode === "closed";
     return isClosed && key !== undefined && sites.get(name)?.lasting.some((each) => each === key) !== true;
@@ -143,8 +143,8 @@ export function createReaders(): Readers {
   function check(cluster: Cluster, client: Client): void {
     const { steady, spec, since } = client;
     for (const name of steady) {
-      const site = cluster.sites.get(name);
-      const isWhole = site !== undefined && cluster.oracle.readings.isWhole(site, spec.read.path, since);
+      const site = cluster.checkedServers.get(name);
+      const isWhole = site !== undefined && cluster.oracle.clientReads.isIntact(site, spec.read.path, since);
       if (!isWhole || !isWell(cluster, client, name)) steady.delete(name);
     }
     if (client.behindRelay.size === 0) return;
@@ -159,7 +159,7 @@ export function createReaders(): Readers {
     for (const name of new Set(from)) {
       const server = world.host(name);
       if (server?.station.state === "up")
-        judgePages(server, oracle.readings.basesOf(name), oracle, isDamaged);
+        judgePages(server, oracle.clientReads.basesOf(name), oracle, isDamaged);
     }
   }
 
@@ -168,17 +168,17 @@ export function createReaders(): Readers {
   }
 
   function judge(cluster: Cluster, client: Client): void {
-    const { spec, host, since, steady, silent, isDisturbed, told } = client;
-    if (!isDisturbed) client.blocks?.overdue(Infinity);
+    const { spec, host, since, steady, silent, isDisturbed, result: told } = client;
+    if (!isDisturbed) client.blocks?.checkOverdue(Infinity);
     if (told === null || isDisturbed) return;
     const { name, read: verb } = spec;
     const isLiedTo = cluster.hostile.size > 0;
     readPages(cluster, verb.from);
     if (told.kind === "survey") {
       const hostOf = (address: Address): string | null =>
-        cluster.world.network.stationAt(address)?.name ?? null;
+        cluster.world.network.endpointAt(address)?.name ?? null;
       const behindRelay = steady.size === 0 ? [] : [...client.behindRelay];
-      return cluster.oracle.readings.surveyed(
+      return cluster.oracle.clientReads.surveyed(
         { client: name, verb, since, steady, behindRelay, hostOf },
         told.machines,
       );
@@ -194,7 +194,7 @@ export function createReaders(): Readers {
       if (!reading.ok) return;
     }
     const copy = host.disk.subtree(TARGET, COPY);
-    cluster.oracle.readings.read({ client: name, verb, since, copy, isLiedTo }, reading);
+    cluster.oracle.clientReads.read({ client: name, verb, since, copy, hasByzantineSource: isLiedTo }, reading);
     const left = [...host.disk.tree(TARGET).keys()].find(
       (entry) => !reading.ok || !`${entry}/`.startsWith(`${COPY}/`),
     );
@@ -221,19 +221,19 @@ export function createReaders(): Readers {
   function hear(cluster: Cluster, client: Client, told: Told): void {
     const { spec, since, blocks, isDisturbed } = client;
     const { name, read: verb } = spec;
-    const { oracle, world, hostile, sites, disabled } = cluster;
+    const { oracle, world, hostile, checkedServers: sites, disabled } = cluster;
     const now = world.timeline.now();
-    if (told.kind === "reading" || told.kind === "survey") client.told = told;
+    if (told.kind === "reading" || told.kind === "survey") client.result = told;
     if (told.kind === "wanted") {
-      if (!isDisturbed) blocks?.overdue(now - verb.deadline - END);
-      blocks?.wanted(told.block, now);
+      if (!isDisturbed) blocks?.checkOverdue(now - verb.deadline - END);
+      blocks?.onRequest(told.block, now);
     }
-    if (told.kind === "given" && !isDisturbed) blocks?.given(told.block, told.given);
+    if (told.kind === "given" && !isDisturbed) blocks?.onResult(told.block, told.given);
     if (told.kind !== "opened") return;
     const { index, origin, times } = told.opened;
     const reading = { ok: true, file: null, index } as const;
-    oracle.readings.read({ client: name, verb, since, copy: null, isLiedTo: hostile.size > 0 }, reading);
-    const sender = origin.address === null ? undefined : world.network.stationAt(origin.address)?.name;
+    oracle.clientReads.read({ client: name, verb, since, copy: null, hasByzantineSource: hostile.size > 0 }, reading);
+    const sender = origin.address === null ? undefined : world.network.endpointAt(origin.address)?.name;
     const tree = sender === undefined ? undefined : client.trees.get(sender);
     const isSame = tree !== undefined && sender !== undefined && treeOf(cluster, sender, verb) === tree;
     const isClockSet = cluster.script.lines.some((line) => {
@@ -247,21 +247,21 @@ export function createReaders(): Readers {
     client.blocks = createWantedBlocks({
       client: name,
       index,
-      content: oracle.readings.contentOf(verb.path, index.image),
+      content: oracle.clientReads.contentOf(verb.path, index.image),
       servers: verb.key === "stranger" ? [] : verb.from,
-      gives(server, want, wantedAt) {
+      canSupply(server, want, wantedAt) {
         const site = sites.get(server);
         if (site === undefined || !isWell(cluster, client, server)) return false;
-        return oracle.readings.has(site, verb.path, wantedAt, (content) => hasBytes(content, want));
+        return oracle.clientReads.has(site, verb.path, wantedAt, (content) => hasBytes(content, want));
       },
-      keeps(server) {
+      retainsVersion(server) {
         const site = sites.get(server);
-        if (site === undefined || site.isOld || !isWell(cluster, client, server)) return false;
+        if (site === undefined || site.isLegacy || !isWell(cluster, client, server)) return false;
         const isAsked = [server, verb.client].every((each) => !disabled.get(each)?.includes("many-blocks"));
         const most = cluster.nodes.get(server)?.settings?.everywhere.keepVersions ?? 0;
-        return isAsked && keepsVersion(site, DB, verb.path, { image: index.image, most });
+        return isAsked && keepsVersion(site, DB, verb.path, { image: index.image, limit: most });
       },
-      isShort: verb.deadline < HELD * verb.from.length + 2 * SECOND,
+      isDeadlineShort: verb.deadline < HELD * verb.from.length + 2 * SECOND,
     });
   }
 
@@ -308,7 +308,7 @@ export function createReaders(): Readers {
         trees: new Map(verb.from.map((server) => [server, treeOf(cluster, server, verb)])),
         isShutOut: areClosed(cluster),
         isDisturbed: false,
-        told: null,
+        result: null,
         blocks: null,
       };
       clients.set(name, client);
@@ -333,7 +333,7 @@ export function createReaders(): Readers {
         client.blocks?.disturbed(host.name);
       }
     },
-    mishap({ kind, what, from, to }) {
+    onNetworkFault({ kind, what, from, to }) {
       isDamaged ||= kind === "corrupt" || kind === "flip";
       if (running.size === 0 || what === "datagram" || HARMLESS.includes(kind)) return;
       for (const client of running) {
@@ -348,15 +348,15 @@ export function createReaders(): Readers {
       if (client === undefined) return;
       const heardAt = cluster.world.timeline.now();
       if ((event.kind === "frame" || event.kind === "arriving") && client.server?.conn === event.conn)
-        client.server.heardAt = heardAt;
+        client.server.lastSeenAt = heardAt;
       if (event.kind === "conn_closed" && client.server?.conn === event.conn) {
         const patience = client.spec.read.from.length === 1 ? ANSWER + SECOND : PATIENCE;
-        if (heardAt - client.server.heardAt >= patience) client.silent = client.server.name;
+        if (heardAt - client.server.lastSeenAt >= patience) client.silent = client.server.name;
         client.server = null;
       }
       if (event.kind !== "conn_open") return;
-      const server = cluster.world.network.stationAt(event.address)?.name ?? "";
-      client.server = { name: server, conn: event.conn, heardAt };
+      const server = cluster.world.network.endpointAt(event.address)?.name ?? "";
+      client.server = { name: server, conn: event.conn, lastSeenAt: heardAt };
     },
     changed(cluster) {
       for (const client of running) {
@@ -383,7 +383,7 @@ export function createReaders(): Readers {
  * may be damaged.
  */
 function lastIndexIn(
-  { script, sites }: Cluster,
+  { script, checkedServers: sites }: Cluster,
   server: string | undefined,
   nth: number,
 ): Pick<ReaderSpec, "last"> {

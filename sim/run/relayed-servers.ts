@@ -29,7 +29,7 @@ type Cluster = {
   readonly script: Script;
   readonly world: World;
   readonly nodes: ReadonlyMap<string, Pick<NodeSpec, "security">>;
-  readonly sites: ReadonlyMap<string, Site>;
+  readonly checkedServers: ReadonlyMap<string, Site>;
   readonly hostile: ReadonlySet<string>;
 };
 
@@ -38,7 +38,7 @@ type Cluster = {
  * of the survey.
  */
 export function serversBehindRelay(cluster: Cluster, client: Station, verb: ReadVerb): readonly string[] {
-  const { script, world, nodes, sites, hostile } = cluster;
+  const { script, world, nodes, checkedServers: sites, hostile } = cluster;
   if (verb.wanted !== "servers" || verb.key !== undefined || verb.deadline < SURVEY_TIME || hostile.size > 0)
     return [];
   const servers = [...sites.keys()].flatMap((name) => world.host(name)?.station ?? []);
@@ -47,10 +47,10 @@ export function serversBehindRelay(cluster: Cluster, client: Station, verb: Read
   const [relay, second] = servers.filter((each) => areConnected(client, each, "connections"));
   if (relay === undefined || second !== undefined || !verb.from.includes(relay.name)) return [];
   if (script.lines.some((line) => UNPREDICTABLE.includes(deedOf(line.verb).kind))) return [];
-  const isUsable = ({ name, state }: Station): boolean => state === "up" && sites.get(name)?.isOld === false;
+  const isUsable = ({ name, state }: Station): boolean => state === "up" && sites.get(name)?.isLegacy === false;
   if (!isUsable(relay) || !areConnected(client, relay, "large")) return [];
   const securityOf = ({ name }: Station): string => JSON.stringify(nodes.get(name)?.security ?? null);
-  const peers = Object.values(pageOf(relay.ear.page("/peers/")) ?? {});
+  const peers = Object.values(pageOf(relay.handler.page("/peers/")) ?? {});
   return servers
     .filter(({ address }) => peers.some((peer) => isPage(peer) && peer["addr"] === address))
     .filter(

@@ -89,7 +89,7 @@ export function runScript(script: Script, cast: Cast, options: RunOptions = {}):
 
 function runInJail(script: Script, cast: Cast, options: RunOptions): Outcome {
   const cluster = createCluster(script, cast, options);
-  const { world, oracle, tally, triggers, nodes, clients } = cluster;
+  const { world, oracle, coverage: tally, triggers, nodes, clients } = cluster;
   const idle: string[] = [];
   const limits = { ...DEFAULT_LIMITS, ...script.cluster.limits };
   const { gossipIntervalMs, gossipFanout, requestMs } = limits;
@@ -105,16 +105,16 @@ function runInJail(script: Script, cast: Cast, options: RunOptions): Outcome {
     const gone = (id: number): boolean => {
       const spec = clientOf(id);
       if (spec === undefined || world.host(spec.name)?.state() === "down") return true;
-      if (cluster.misheard.has(spec.name)) return true;
+      if (cluster.spuriouslyRejected.has(spec.name)) return true;
       // A rollback's client has no files, and the copies on the servers may be damaged.
-      if (spec.known !== null && cluster.spoilt) return true;
+      if (spec.known !== null && cluster.hasDataLoss) return true;
       // The client may have missed the end of its upload, because that message was corrupted.
-      if (cluster.damaged.has(spec.name) && cluster.deserted.has(spec.name)) return true;
+      if (cluster.damaged.has(spec.name) && cluster.abandonedClients.has(spec.name)) return true;
       // A client cannot discover other servers if each of its entry points is Byzantine or has rejected it.
       const isOpen = (name: string): boolean => cluster.hostile.size === 0 || !hasRefused(name, id);
       // A closed server drops the connections of a client whose key has expired, or whose directory was removed.
       const admits = (name: string): boolean => {
-        const site = cluster.sites.get(name);
+        const site = cluster.checkedServers.get(name);
         if (site === undefined || nodes.get(name)?.security?.mode !== "closed") return true;
         return site.levels > 0 && site.lasting.includes(spec.upload.key ?? "known");
       };
@@ -123,14 +123,14 @@ function runInJail(script: Script, cast: Cast, options: RunOptions): Outcome {
       );
     };
     return oracle.convergence({
-      sites: coreSites(cluster),
-      gone,
+      servers: coreSites(cluster),
+      hasClientExited: gone,
       hasRefused,
       abandoned,
       time: world.timeline.now(),
       textOnly: [...nodes.values()].some(({ isOld }) => isOld === true),
       // A version may be unobtainable for the core servers if only other servers have held it.
-      alone: cluster.hostile.size > 0 || script.cluster.core !== undefined || isOperated || isMixed,
+      hasExcludedServers: cluster.hostile.size > 0 || script.cluster.core !== undefined || isOperated || isMixed,
     });
   }
 
@@ -141,7 +141,7 @@ function runInJail(script: Script, cast: Cast, options: RunOptions): Outcome {
     for (const name of order) addNode(cluster, cast, name, order);
     // Restore the name order, so that later actions on all servers are independent of the shuffle.
     sortByName(nodes, names);
-    sortByName(cluster.sites, names);
+    sortByName(cluster.checkedServers, names);
     for (const name of names) world.host(name)?.start();
     for (const line of script.lines) world.timeline.at(line.at, () => act(line));
     const last = script.lines.reduce((latest, { at }) => Math.max(latest, at), 0);
@@ -174,7 +174,7 @@ function runInJail(script: Script, cast: Cast, options: RunOptions): Outcome {
     let isExcused = false;
     const poll = POLL * Math.ceil(nodes.size / POLLED_MAX);
     for (;;) {
-      const { missing, excused, isOffered } = judge();
+      const { missing, exemptions: excused, isOffered } = judge();
       isExcused = excused.length > 0;
       wellSince = missing === null ? (wellSince ?? now) : null;
       // Extend the deadline when a blocking download has just been aborted, because the next version only starts to
@@ -192,7 +192,7 @@ function runInJail(script: Script, cast: Cast, options: RunOptions): Outcome {
       if (now >= end && missing !== null) throw new Violation("not_converged", missing);
       if (
         now >= end ||
-        (missing === null && !uploading() && oracle.hooks.unended(coreSites(cluster)) === null)
+        (missing === null && !uploading() && oracle.hooks.findUnfinished(coreSites(cluster)) === null)
       )
         break;
       now = Math.min(now + poll, end);
@@ -205,19 +205,19 @@ function runInJail(script: Script, cast: Cast, options: RunOptions): Outcome {
     if (
       isClean &&
       script.cluster.core === undefined &&
-      judge().excused.length === 0 &&
+      judge().exemptions.length === 0 &&
       cluster.hostile.size === 0 &&
       !allowed.isNeverQuiet()
     ) {
       // Wait until delayed duplicates have arrived, and until servers that crashed have verified and repaired their
       // images.
-      const quietAt = healAt + Math.max(allowed.latest(), cluster.spoilt ? REPAIRED : 0);
+      const quietAt = healAt + Math.max(allowed.latest(), cluster.hasDataLoss ? REPAIRED : 0);
       // A version whose check hook timed out is retried later, and the other servers may hold it back until then.
       const checkedAt = unchecked() === 0 ? 0 : world.timeline.now() + unchecked() + HOOKED + rounds;
       world.runUntil(Math.max(world.timeline.now(), quietAt, checkedAt));
       if (oracle.isFetchingRefused(sites)) world.runUntil(world.timeline.now() + ABANDON);
       const before = pathsAwaited();
-      oracle.restBegins(sites, world.timeline.now());
+      oracle.beginQuiescence(sites, world.timeline.now());
       world.runUntil(world.timeline.now() + REST);
       // Wait for running disk requests, because they create temporary files. The last-run time, for example, is written
       // once a minute.
@@ -227,16 +227,16 @@ function runInJail(script: Script, cast: Cast, options: RunOptions): Outcome {
       const paths = new Set([...clients.values()].map(({ upload }) => upload.path)).size;
       const time = world.timeline.now();
       const fanout = gossipFanout;
-      oracle.restEnds({ sites, time, round, fanout, servers: nodes.size, awaited, paths, unheard });
+      oracle.endQuiescence({ checkedServers: sites, time, round, fanout, servers: nodes.size, awaited, paths, unresponsivePeers: unheard });
       judgeLogs(sites);
       judgeHistories(cluster, sites);
       judgeViews(cluster, sites);
-      cluster.watch.settle(hostsOf(sites.map(({ host }) => host)), "rests");
-      if (allowed.isSteady()) oracle.clientsRest(waitingClients());
-      if (allowed.isCalm()) oracle.calmEnds(sites.map(({ host }) => host));
+      cluster.whiteBox.settle(hostsOf(sites.map(({ host }) => host)), "rests");
+      if (allowed.isStable()) oracle.checkClientsExited(waitingClients());
+      if (allowed.isCalm()) oracle.checkFaultFreeEnd(sites.map(({ host }) => host));
     }
     for (const site of sites) oracle.check(site);
-    const unended = oracle.hooks.unended(sites);
+    const unended = oracle.hooks.findUnfinished(sites);
     if (unended !== null) throw new Violation("hook_forgotten", unended);
     let end = judge();
     if (end.missing !== null && isExcused) {
@@ -246,7 +246,7 @@ function runInJail(script: Script, cast: Cast, options: RunOptions): Outcome {
     }
     if (end.missing !== null) throw new Violation("not_converged", `again: ${end.missing}`);
     // Skip this check if there is a Byzantine server, which can advertise an unobtainable image for ever.
-    if (end.excused.length > 0 && cluster.hostile.size === 0) {
+    if (end.exemptions.length > 0 && cluster.hostile.size === 0) {
       world.runUntil(world.timeline.now() + ABANDON + span);
       const { missing } = judge(true);
       if (missing !== null)
@@ -256,11 +256,11 @@ function runInJail(script: Script, cast: Cast, options: RunOptions): Outcome {
     }
     if (cast.speaks && cluster.hostile.size === 0 && !isOperated && script.cluster.core === undefined)
       judgeLevels(cluster, coreSites(cluster));
-    if (end.excused.length === 0 && cluster.hostile.size === 0 && script.cluster.core === undefined)
-      cluster.watch.settle(hostsOf(sites.map(({ host }) => host)), "healed");
-    const isKnown = end.excused.length === 0 && cluster.hostile.size === 0 && !isOperated;
+    if (end.exemptions.length === 0 && cluster.hostile.size === 0 && script.cluster.core === undefined)
+      cluster.whiteBox.settle(hostsOf(sites.map(({ host }) => host)), "healed");
+    const isKnown = end.exemptions.length === 0 && cluster.hostile.size === 0 && !isOperated;
     if (cast.speaks && isKnown) readAll(cluster, coreSites(cluster), limits);
-    return { convergedAfter: wellSince === null ? null : wellSince - healAt, excused: end.excused };
+    return { convergedAfter: wellSince === null ? null : wellSince - healAt, excused: end.exemptions };
   }
 
   /** Checks that each problem that has left the status page is logged as resolved within a grace period. */
@@ -269,7 +269,7 @@ function runInJail(script: Script, cast: Cast, options: RunOptions): Outcome {
       hostsOf(sites.map(({ host }) => host)).flatMap((host) => {
         const page = pageAt(host, "/status/") as { readonly problems: readonly { about: string }[] } | null;
         const told = page?.problems.map(({ about }) => about);
-        return told === undefined ? [] : oracle.unendedProblems(host.name, told);
+        return told === undefined ? [] : oracle.unresolvedProblems(host.name, told);
       });
     const before = unended();
     if (before.length === 0) return;
@@ -285,14 +285,14 @@ function runInJail(script: Script, cast: Cast, options: RunOptions): Outcome {
    */
   function letClean(sites: readonly Site[]): boolean {
     const cleaned = sites.filter(({ clean }) => clean !== null);
-    const wait = oracle.untilOld(cleaned);
+    const wait = oracle.timeUntilExpiry(cleaned);
     if (cleaned.length === 0) return true;
     if (wait > OLD_WAIT_MAX) return false;
     // A damaged image is downloaded again, and cannot be removed until that download completes or is aborted.
-    world.runUntil(world.timeline.now() + wait + CLEANED + (cluster.spoilt ? ABANDON : 0));
+    world.runUntil(world.timeline.now() + wait + CLEANED + (cluster.hasDataLoss ? ABANDON : 0));
     // Removal also waits for a download to the same path whose image all peers have removed in the meantime.
     if (oracle.isCleaningHeld(cleaned)) world.runUntil(world.timeline.now() + ABANDON + CLEANED);
-    oracle.cleanEnds(cleaned);
+    oracle.checkAutoCleanDone(cleaned);
     return true;
   }
 
@@ -353,7 +353,7 @@ function runInJail(script: Script, cast: Cast, options: RunOptions): Outcome {
   let failure: Failure | null = null;
   try {
     result = run();
-    cluster.own?.ends();
+    cluster.customChecker?.checkAtEnd();
   } catch (error) {
     failure = failureOf(error, cluster);
   }
@@ -366,9 +366,9 @@ function runInJail(script: Script, cast: Cast, options: RunOptions): Outcome {
     time: world.timeline.now(),
     servers: nodes.size,
     faults: tally.faults(),
-    cells: tally.cells(),
-    isValid: (tally.calm() ?? world.network.counts.delivered) >= CALM_MIN * script.cluster.nodes,
-    sights: tally.sights(),
+    cells: tally.faultsByPhase(),
+    isValid: (tally.trafficBeforeFault() ?? world.network.counts.delivered) >= CALM_MIN * script.cluster.nodes,
+    sights: tally.rareEvents(),
     idle: failure === null ? idle : [],
     traffic: trafficOf(hostsOf(nodes.keys()), hostsOf(clients.keys())),
     efficiencies: efficiencies(),

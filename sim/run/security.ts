@@ -5,7 +5,7 @@ import type { Cluster } from "./cluster.ts";
 import { securityOf } from "./secured.ts";
 
 export function secure(cluster: Cluster, verb: SecureVerb): boolean {
-  cluster.secured.push(verb);
+  cluster.securityChanges.push(verb);
   const names = verb.host === "*" ? [...cluster.nodes.keys()] : [verb.host];
   return names.map((name) => refresh(cluster, name)).includes(true);
 }
@@ -15,10 +15,10 @@ function refresh(cluster: Cluster, name: string): boolean {
   const spec = cluster.nodes.get(name);
   const host = cluster.world.host(name);
   if (spec === undefined || host === undefined) return false;
-  const security = securityOf(cluster.secured, name, spec.isOld === true);
+  const security = securityOf(cluster.securityChanges, name, spec.isOld === true);
   if (isSame(security, spec.security ?? OPEN)) return true;
   cluster.nodes.set(name, { ...spec, security });
-  cluster.tally.hit("secure", host);
+  cluster.coverage.hit("secure", host);
   if (host.state() === "down") return true;
   host.station.secrets.security = security;
   host.feed({ kind: "security_changed", security });
@@ -34,7 +34,7 @@ function isSame(a: Security, b: Security): boolean {
  * converge.
  */
 export function healSecurity(cluster: Cluster): void {
-  const last = cluster.secured.at(-1);
+  const last = cluster.securityChanges.at(-1);
   if (last === undefined) return;
   const all = [...cluster.nodes.values()].map(({ security = OPEN }) => security);
   if (all.every((a) => all.every((b) => understands(a, b)))) return;

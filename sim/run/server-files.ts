@@ -18,7 +18,7 @@ export function withRule(
 }
 
 /** Updates the checkers' view of a server to match its new configuration. */
-export function setSite({ sites, world }: Cluster, spec: NodeSpec): void {
+export function setSite({ checkedServers: sites, world }: Cluster, spec: NodeSpec): void {
   const host = world.host(spec.name);
   const site = host === undefined ? null : siteOf(spec, host, sites.get(spec.name));
   if (site !== null) sites.set(spec.name, site);

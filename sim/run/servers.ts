@@ -63,7 +63,7 @@ export function addNode(
     settings: settingsOf(script.cluster, name, hooks),
     hooks,
     limits: script.cluster.limits ?? {},
-    security: securityOf(cluster.secured, name, own?.old === true),
+    security: securityOf(cluster.securityChanges, name, own?.old === true),
   };
   cluster.nodes.set(name, spec);
   cluster.oracle.listed(name, peers.map(addressOf));

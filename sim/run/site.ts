@@ -26,8 +26,8 @@ export function siteOf(spec: NodeSpec, { disk, clock }: Host, before: Site | und
     takes: (key, timestamp) => rulesOf(key).some(({ until }) => until === null || timestamp <= until),
     isChanged: before !== undefined,
     clean: isServing ? clean : null,
-    isOld: spec.isOld === true,
-    folds: spec.folds === true,
+    isLegacy: spec.isOld === true,
+    isCaseInsensitive: spec.folds === true,
     hooks: spec.hooks ?? null,
     wall: () => clock.now().wall,
   };
@@ -45,5 +45,5 @@ export function siteOf(spec: NodeSpec, { disk, clock }: Host, before: Site | und
     levels,
     clean,
   }));
-  return { ...site, beside };
+  return { ...site, otherDirectories: beside };
 }

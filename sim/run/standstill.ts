@@ -32,7 +32,7 @@ export type Standstill = {
   /** Records that a server has started, which clears its problems. */
   started(host: string): void;
   /** Records progress: the server has written part of an image to disk. */
-  moved(host: string): void;
+  recordProgress(host: string): void;
 };
 
 const PLAIN = ["cut", "heal", "freeze", "link", "restart", "run", "look"];
@@ -40,7 +40,7 @@ const PLAIN = ["cut", "heal", "freeze", "link", "restart", "run", "look"];
 const DELAY = 25 * SECOND;
 /** A reported cause may have ended this long ago, because the report lags behind the detection. */
 const GRACE = 8 * SECOND;
-const NONE: Standstill = { said: () => {}, started: () => {}, moved: () => {} };
+const NONE: Standstill = { said: () => {}, started: () => {}, recordProgress: () => {} };
 
 function isPlain({ verb }: Line): boolean {
   if (verb.kind !== "upload") return PLAIN.includes(verb.kind);
@@ -127,7 +127,7 @@ export function watchStandstill(cluster: Cluster): Standstill {
 
   function isTrue(host: Host, about: string, what: string): boolean {
     if (about.startsWith("frozen disk ")) return isRecent(`disk ${host.name}`);
-    const other = network.stationAt(about.replace("connections of ", "") as Address)?.name ?? "";
+    const other = network.endpointAt(about.replace("connections of ", "") as Address)?.name ?? "";
     const isCut = (kind: Traffic, from: string, to: string): boolean => isRecent(`${kind} ${from} ${to}`);
     if (what.includes("large packets")) return isCut("large", other, host.name);
     return isCut("connections", other, host.name) || isCut("connections", host.name, other);
@@ -150,7 +150,7 @@ export function watchStandstill(cluster: Cluster): Standstill {
       told.delete(host);
       movedAt.set(host, timeline.now());
     },
-    moved(host) {
+    recordProgress(host) {
       movedAt.set(host, timeline.now());
     },
   };

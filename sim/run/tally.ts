@@ -15,20 +15,20 @@ export type Counts = Readonly<Record<string, number>>;
 export type Tally = {
   /** Counts a fault. `host` is null if it hit no particular host. Phases are recorded only for servers. */
   hit(kind: string, host: Host | null): void;
-  saw(sight: Sight): void;
+  countRareEvent(sight: Sight): void;
   phasesAt(host: Host): ReadonlySet<Phase>;
   /** Tracks a server's downloads through its trace events. */
-  marked(host: string, mark: string, path: string): void;
+  onTraceEvent(host: string, mark: string, path: string): void;
   /** Tracks the progress of a server's commits and removals through their file-system calls. */
   performed(host: string, call: FsCall, request: DiskRequest["kind"], op: OpId): void;
   /** Sets the function that measures the traffic so far. */
   measure(traffic: () => number): void;
   /** Returns the amount of traffic before the first fault, or null if there has been no fault. */
-  calm(): number | null;
+  trafficBeforeFault(): number | null;
   faults(): Counts;
   /** Returns the fault counts, keyed by `kind phase`. */
-  cells(): Counts;
-  sights(): Counts;
+  faultsByPhase(): Counts;
+  rareEvents(): Counts;
 };
 
 /**
@@ -124,12 +124,12 @@ export function createTally(isServer: (host: string) => boolean): Tally {
   }
 
   return {
-    saw,
+    countRareEvent: saw,
     phasesAt,
     measure(next) {
       traffic = next;
     },
-    calm: () => calm,
+    trafficBeforeFault: () => calm,
     hit(kind, host) {
       if (calm === null && !HARMLESS.includes(kind)) calm = traffic();
       faults[kind] = (faults[kind] ?? 0) + 1;
@@ -140,7 +140,7 @@ export function createTally(isServer: (host: string) => boolean): Tally {
       for (const phase of phases) met.set(phase, (met.get(phase) ?? 0) + 1);
       if (kind === "crash_weak" || kind === "crash_ordered") powerCut(host, phases);
     },
-    marked(host, mark, path) {
+    onTraceEvent(host, mark, path) {
       const running = downloads.get(host) ?? new Set<string>();
       if (mark === "download_started") downloads.set(host, running.add(path));
       else if (ENDS.includes(mark)) running.delete(path);
@@ -169,12 +169,12 @@ export function createTally(isServer: (host: string) => boolean): Tally {
       }
     },
     faults: () => faults,
-    cells: () =>
+    faultsByPhase: () =>
       Object.fromEntries(
         [...cells].flatMap(([kind, met]) =>
           Array.from(met, ([phase, count]) => [`${kind} ${phase}`, count] as const),
         ),
       ),
-    sights: () => sights,
+    rareEvents: () => sights,
   };
 }

@@ -88,7 +88,7 @@ function broughtBack(cluster: Cluster, { path, back, to }: UploadVerb): Back | n
   if (upload === undefined || image === undefined) return null;
   const isListed = to.some((host) => {
     const state: Partial<NodeState> | null = cluster.world.host(host)?.inspect() ?? null;
-    const kept = state?.history?.kept.get(path as VPath) ?? [];
+    const kept = state?.history?.retained.get(path as VPath) ?? [];
     return kept.some(({ version }) => version.image === image) || imageAt(cluster, host, path) === image;
   });
   return isListed ? { upload, image } : null;
@@ -144,7 +144,7 @@ export function startUpload(cluster: Cluster, cast: Cast, verb: UploadVerb, give
   for (const to of verb.to) {
     const target = world.host(to);
     if (target?.station.state === "up" || target?.station.state === "paused")
-      cluster.tally.hit("upload", target);
+      cluster.coverage.hit("upload", target);
   }
   const spec: ClientSpec = {
     name,

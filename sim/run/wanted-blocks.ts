@@ -12,14 +12,14 @@ import { equalWords } from "../digest/pieces.ts";
 import { Violation } from "../oracle/violation.ts";
 
 export type WantedBlocks = {
-  wanted(block: number, time: number): void;
-  given(block: number, given: Extract<Effect, { kind: "block" }>["given"]): void;
+  onRequest(block: number, time: number): void;
+  onResult(block: number, given: Extract<Effect, { kind: "block" }>["given"]): void;
   /** Records that a fault has hit a server or the link to it. */
   disturbed(server: string): void;
   /** Re-evaluates the pending requests, because the servers' contents may have changed. */
   changed(): void;
   /** Fails if a block that was requested before `time` is still pending. */
-  overdue(time: number): void;
+  checkOverdue(time: number): void;
 };
 
 /** The expected bytes of a block, with its file name and offset. */
@@ -27,12 +27,12 @@ export type BlockBytes = { readonly name: string; readonly offset: number; reado
 
 type Wish = {
   readonly since: number;
-  readonly want: BlockBytes | null;
+  readonly expected: BlockBytes | null;
   /**
    * Servers that have had no fault since the request, and (in `steady`) those among them that have also had the block
    * throughout.
    */
-  readonly well: Set<string>;
+  readonly healthy: Set<string>;
   readonly steady: Set<string>;
 };
 
@@ -43,15 +43,15 @@ type Opened = {
   readonly content: Content | null;
   readonly servers: readonly string[];
   /** Returns true if a server has been able to supply the block ever since `since`. */
-  readonly gives: (server: string, want: BlockBytes, since: number) => boolean;
+  readonly canSupply: (server: string, want: BlockBytes, since: number) => boolean;
   /** Returns true if a server still has the open version as a retained version. */
-  readonly keeps: (server: string) => boolean;
+  readonly retainsVersion: (server: string) => boolean;
   /** True if the deadline is too short for the client to try other servers. */
-  readonly isShort: boolean;
+  readonly isDeadlineShort: boolean;
 };
 
 export function createWantedBlocks(opened: Opened): WantedBlocks {
-  const { client, index, content, servers, gives, keeps, isShort } = opened;
+  const { client, index, content, servers, canSupply: gives, retainsVersion: keeps, isDeadlineShort: isShort } = opened;
   const wishes = new Map<number, Wish>();
 
   function bytesOf(block: number): BlockBytes | null {
@@ -61,24 +61,24 @@ export function createWantedBlocks(opened: Opened): WantedBlocks {
     return own?.kind === "file" ? { name, offset, bytes: own.bytes.subarray(offset, offset + length) } : null;
   }
 
-  function review({ since, want, steady }: Wish): void {
+  function review({ since, expected: want, steady }: Wish): void {
     for (const server of steady) if (want === null || !gives(server, want, since)) steady.delete(server);
   }
 
   return {
-    wanted(block, since) {
+    onRequest(block, since) {
       if (wishes.has(block)) return; // concurrent requests for one block share a single result
-      const wish = { since, want: bytesOf(block), well: new Set(servers), steady: new Set(servers) };
+      const wish = { since, expected: bytesOf(block), healthy: new Set(servers), steady: new Set(servers) };
       wishes.set(block, wish);
       review(wish);
     },
-    given(block, given) {
+    onResult(block, given) {
       const wish = wishes.get(block);
       const about = `${client} requested block ${block}`;
       if (wish === undefined)
         throw new Violation("reading_hangs", `${about} once, but received two responses`);
       wishes.delete(block);
-      const { want, steady, well } = wish;
+      const { expected: want, steady, healthy: well } = wish;
       if (given.ok) {
         if (
           want === null ||
@@ -94,7 +94,7 @@ export function createWantedBlocks(opened: Opened): WantedBlocks {
       throw new Violation("reading_failed", `${about} and got ${given.code}, although ${server} has it`);
     },
     disturbed(server) {
-      for (const { steady, well } of wishes.values()) {
+      for (const { steady, healthy: well } of wishes.values()) {
         steady.delete(server);
         well.delete(server);
       }
@@ -102,7 +102,7 @@ export function createWantedBlocks(opened: Opened): WantedBlocks {
     changed() {
       for (const wish of wishes.values()) review(wish);
     },
-    overdue(time) {
+    checkOverdue(time) {
       for (const [block, { since }] of wishes)
         if (since < time)
           throw new Violation("reading_hangs", `${client} is still waiting for block ${block}`);

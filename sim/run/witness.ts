@@ -19,15 +19,15 @@ type Cluster = {
   readonly script: Script;
   readonly world: World;
   readonly oracle: Oracle;
-  readonly tally: Tally;
+  readonly coverage: Tally;
   readonly deliveries: Deliveries;
   readonly clients: ReadonlyMap<string, ClientSpec>;
-  readonly sites: ReadonlyMap<string, Site>;
+  readonly checkedServers: ReadonlyMap<string, Site>;
   readonly hostile: ReadonlySet<string>;
   readonly damaged: ReadonlySet<string>;
-  readonly steps: ReadonlyMap<string, number>;
+  readonly clockSteppedAt: ReadonlyMap<string, number>;
   readonly refused: Map<string, string>;
-  readonly misheard: Set<string>;
+  readonly spuriouslyRejected: Set<string>;
 };
 
 export type Witness = {
@@ -40,7 +40,7 @@ export type Witness = {
   /** Records that a fault has hit this client. */
   disturbed(client: string): void;
   /** Records that some message was corrupted in transit. */
-  doubt(): void;
+  recordCorruptMessage(): void;
 };
 
 /** A client whose clock is behind the current version signs up to this many milliseconds after that version. */
@@ -104,7 +104,7 @@ export function createWitness(cast: Cast, nodes: ReadonlyMap<string, NodeSpec>):
   }
 
   function sign(cluster: Cluster, seen: Extract<Observation, { kind: "signed" }>, wall: number): void {
-    const { clients, deliveries, oracle, sites, tally, world } = cluster;
+    const { clients, deliveries, oracle, checkedServers: sites, coverage: tally, world } = cluster;
     signedAt.set(seen.upload, world.timeline.now());
     deliveries.signed(seen.upload, world.timeline.now());
     const spec = [...clients.values()].find(
@@ -126,12 +126,12 @@ export function createWitness(cast: Cast, nodes: ReadonlyMap<string, NodeSpec>):
     const counts = (time: number): boolean =>
       time <= seen.timestamp + FUTURE_MS - AFTER_MS || before.includes(time);
     // Until the first fault, every server responds to the client's query for the current version.
-    if (spec?.upload.looks === true && tally.calm() === null)
+    if (spec?.upload.looks === true && tally.trafficBeforeFault() === null)
       for (const to of spec.upload.to) {
         const site = sites.get(to);
         const { path } = spec.upload;
         if (site !== undefined)
-          oracle.readings.signed(spec.name, site, path, seen.timestamp, world.timeline.now(), counts);
+          oracle.clientReads.signed(spec.name, site, path, seen.timestamp, world.timeline.now(), counts);
       }
     const name = `${spec?.upload.path} ${seen.image} ${seen.timestamp}`;
     versions.set(seen.upload, { at: `${spec?.upload.path} ${seen.timestamp}`, image: seen.image });
@@ -139,17 +139,17 @@ export function createWitness(cast: Cast, nodes: ReadonlyMap<string, NodeSpec>):
   }
 
   function observe(cluster: Cluster, seen: Observation, host: Host): void {
-    const { clients, deliveries, hostile, oracle, sites, steps, tally, world } = cluster;
+    const { clients, deliveries, hostile, oracle, checkedServers: sites, clockSteppedAt: steps, coverage: tally, world } = cluster;
     if (seen.kind === "signed") sign(cluster, seen, host.clock.now().wall);
     // If the clock was stepped after the signature, the server may have validated the timestamp against the earlier
     // time.
     const steady = (steps.get(host.name) ?? 0) <= (signedAt.get(seen.upload) ?? 0);
-    if (seen.kind === "accepted" && hasEqual(seen.upload, seen.host)) tally.saw("equal_timestamps_met");
+    if (seen.kind === "accepted" && hasEqual(seen.upload, seen.host)) tally.countRareEvent("equal_timestamps_met");
     if (seen.kind === "accepted" && seen.fresh === true && steady) {
-      oracle.expectPresent(seen.upload, host.name, host.clock.now().wall + FUTURE_MS);
+      oracle.checkNotFromFuture(seen.upload, host.name, host.clock.now().wall + FUTURE_MS);
     }
     const site = seen.kind === "acknowledged" && clients.has(host.name) ? sites.get(seen.host) : undefined;
-    if (site !== undefined && !isFlipped && hostile.size === 0) oracle.hooks.received(site, seen.upload);
+    if (site !== undefined && !isFlipped && hostile.size === 0) oracle.hooks.checkReceipt(site, seen.upload);
     if (seen.kind === "acknowledged") deliveries.reported(seen.upload, seen.host, world.timeline.now());
     // Acceptances and receipts from a Byzantine server guarantee nothing.
     if ("host" in seen && hostile.has(seen.host)) return;
@@ -160,7 +160,7 @@ export function createWitness(cast: Cast, nodes: ReadonlyMap<string, NodeSpec>):
     signed,
     logged: hear,
     reported(cluster, host, report) {
-      const { clients, damaged, misheard, oracle, refused, script, sites } = cluster;
+      const { clients, damaged, spuriouslyRejected: misheard, oracle, refused, script, checkedServers: sites } = cluster;
       hear(cluster, host, { kind: "report", report });
       const client = clients.get(host.name);
       if (report.type === "rejected") refused.set(`${host.name} ${report.host}`, report.reason);
@@ -172,7 +172,7 @@ export function createWitness(cast: Cast, nodes: ReadonlyMap<string, NodeSpec>):
         oracle.reported(client.id, report, (name) => sites.get(name), wantedBy(script, client));
     },
     disturbed: (client) => void troubled.add(client),
-    doubt: () => void (isFlipped = true),
+    recordCorruptMessage: () => void (isFlipped = true),
   };
 }
 

@@ -8,7 +8,7 @@ import { fail, type Word, type Words, YES_NO } from "./parse-words.ts";
 
 export type Piece<Members> = {
   /** The syntax of this element in the help text. */
-  readonly shown: string;
+  readonly usage: string;
   readonly about?: string | undefined;
   /** Names of this element's `name=value` options, which may appear anywhere in the line. */
   readonly names?: readonly string[];
@@ -16,7 +16,7 @@ export type Piece<Members> = {
   print(members: Members): readonly string[];
 };
 
-export type Form<Members> = Piece<Members> & { readonly pieces: readonly Piece<object>[] };
+export type Form<Members> = Piece<Members> & { readonly elements: readonly Piece<object>[] };
 export type MembersOf<P> = P extends { readonly parse: (words: Words) => infer Members } ? Members : never;
 /** The union of the parsed forms of all verbs in a table, discriminated by the verb's name in `kind`. */
 export type VerbsOf<Table> = {
@@ -39,11 +39,11 @@ export function form<const Pieces extends readonly Piece<object>[]>(
   const names = pieces.flatMap((piece) => piece.names ?? []);
   return {
     about,
-    pieces,
+    elements: pieces,
     names,
-    shown: pieces.map(({ shown }) => shown).join(" "),
+    usage: pieces.map(({ usage: shown }) => shown).join(" "),
     parse(words) {
-      words.setAside(names);
+      words.extractOptions(names);
       return Object.assign({}, ...pieces.map((piece) => piece.parse(words))) as Flat<All<Pieces>>;
     },
     print: (members) => pieces.flatMap((piece) => piece.print(members)),
@@ -57,7 +57,7 @@ export function word<const Key extends string, T>(
   what: string,
 ): Piece<Record<Key, T>> {
   return {
-    shown: of.shown,
+    usage: of.usage,
     parse: (words) => ({ [key]: of.parse(words.take(what)) }) as Record<Key, T>,
     print: (members) => [of.print(members[key])],
   };
@@ -66,7 +66,7 @@ export function word<const Key extends string, T>(
 /** Defines a fixed keyword. `otherwise` is the error message if a different word appears. */
 export function literal(text: string, otherwise: string): Piece<object> {
   return {
-    shown: text,
+    usage: text,
     parse: (words) => (words.take(`\`${text}\``) === text ? {} : fail(otherwise)),
     print: () => [text],
   };
@@ -100,7 +100,7 @@ export function needed<const Spec extends string, T>(
     (name) => fail(`${name}= is missing`),
     () => true,
   );
-  return { ...piece, shown: piece.shown.slice(1, -1) };
+  return { ...piece, usage: piece.usage.slice(1, -1) };
 }
 
 /** Defines an option whose field is absent if the option is omitted. */
@@ -157,7 +157,7 @@ export function flag<const Spec extends string>(
   on: "yes" | "no" = "yes",
 ): Piece<Partial<Has<Spec, true>>> {
   const of: Word<true | undefined> = {
-    shown: on,
+    usage: on,
     parse: (text: string) => YES_NO.parse(text) === (on === "yes") || undefined,
     print: () => on,
   };
@@ -179,7 +179,7 @@ function option<Members, T>(
 ): Piece<Members> {
   const [name = "", key = name] = spec.split(" as ");
   return {
-    shown: `[${name}=${of.shown}]`,
+    usage: `[${name}=${of.usage}]`,
     about,
     names: [name],
     parse(words) {

@@ -56,7 +56,7 @@ export const levels = usual("levels", whole(1, 16), null);
 export const clean = usual("clean", or(CLEAN_RULES, "no", "no"), null);
 
 const keyTerm: Piece<{ key: SigningKey; term: KeyTerm }> = {
-  shown: "KEY=yes|no|retired|TIME",
+  usage: "KEY=yes|no|retired|TIME",
   parse(words) {
     const [key = "", term = "", more] = words.take("a key like second=no").split("=");
     if (more !== undefined) return fail("a key can have only one expiry");
@@ -69,7 +69,7 @@ const keyTerm: Piece<{ key: SigningKey; term: KeyTerm }> = {
 };
 
 const nameLeads: Piece<{ name: string; leads: Leads }> = {
-  shown: "HOST=one|both|none",
+  usage: "HOST=one|both|none",
   parse(words) {
     const [name = "", leads = ""] = words.take("a name like n2=both").split("=");
     return { name: HOST.parse(name), leads: oneOf(LEADS).parse(leads) };

@@ -23,7 +23,7 @@ export class Words {
   }
 
   /** Extracts the named options from the line, so that only the other words remain to be consumed in order. */
-  setAside(names: readonly string[]): void {
+  extractOptions(names: readonly string[]): void {
     for (const name of names) {
       const at = this.words.findIndex((word) => word.startsWith(`${name}=`));
       const [found] = at < 0 || this.options.has(name) ? [] : this.words.splice(at, 1);
@@ -31,7 +31,7 @@ export class Words {
     }
   }
 
-  /** Returns the value of an option that `setAside` has extracted. */
+  /** Returns the value of an option that `extractOptions` has extracted. */
   option(name: string): string | undefined {
     return this.options.get(name);
   }
@@ -41,7 +41,7 @@ export class Words {
   }
 
   /** Consumes and returns the next word if it matches the pattern. */
-  ifNext(shape: RegExp): string | undefined {
+  takeIf(shape: RegExp): string | undefined {
     return this.isNext(shape) ? this.words.shift() : undefined;
   }
 
@@ -61,14 +61,14 @@ export function fail(what: string): never {
 
 /** The parser, printer and help text for one type of word. */
 export type Word<T> = {
-  readonly shown: string;
+  readonly usage: string;
   readonly parse: (word: string) => T;
   readonly print: (value: T) => string;
 };
 
 export function shaped(shown: string, shape: RegExp, what: string): Word<string> {
   return {
-    shown,
+    usage: shown,
     parse: (word) => (shape.test(word) ? word : fail(`${word} is not a ${what}`)),
     print: String,
   };
@@ -81,24 +81,24 @@ export function whole(least: number, most: number): Word<number> {
       fail(`${word} is not a whole number from ${least} to ${most}`);
     return value === 0 ? 0 : value; // Normalise -0 to 0.
   };
-  return { shown: "N", parse, print: String };
+  return { usage: "N", parse, print: String };
 }
 
 export function oneOf<const T extends string>(known: readonly T[], shown = known.join("|")): Word<T> {
   const parse = (word: string): T =>
     known.find((each) => each === word) ?? fail(`${word} is not one of ${known.join(", ")}`);
-  return { shown, parse, print: String };
+  return { usage: shown, parse, print: String };
 }
 
 /** Defines a boolean that is written as one of two words. */
 export function either(on: string, off: string): Word<boolean> {
-  const { shown, parse } = oneOf([on, off]);
-  return { shown, parse: (word) => parse(word) === on, print: (is) => (is ? on : off) };
+  const { usage: shown, parse } = oneOf([on, off]);
+  return { usage: shown, parse: (word) => parse(word) === on, print: (is) => (is ? on : off) };
 }
 
 export function listOf<T>(of: Word<T>, between = ","): Word<readonly T[]> {
   return {
-    shown: `${of.shown}${between}...`,
+    usage: `${of.usage}${between}...`,
     parse: (word) =>
       word
         .split(between)
@@ -111,7 +111,7 @@ export function listOf<T>(of: Word<T>, between = ","): Word<readonly T[]> {
 /** Extends a word type with the keyword `text`, which stands for `value`. */
 export function or<T, const Value>(of: Word<T>, text: string, value: Value): Word<T | Value> {
   return {
-    shown: `${of.shown}|${text}`,
+    usage: `${of.usage}|${text}`,
     parse: (word) => (word === text ? value : of.parse(word)),
     print: (given) => (given === value ? text : of.print(given as T)),
   };
@@ -140,13 +140,13 @@ export const PATH = shaped("PATH", /^(\/[\wäöü.-]+)+$/, "path like /site/curr
 
 /** A time such as `5ms` or `2s`, parsed into microseconds. */
 export const TIME: Word<number> = {
-  shown: "TIME",
+  usage: "TIME",
   parse: (word) => parseTime(word) ?? fail(`${word} is not a time like 5ms or 2s`),
   print: printTime,
 };
 
 export const SIGNED: Word<number> = {
-  shown: "±TIME",
+  usage: "±TIME",
   parse(word) {
     const micros = TIME.parse(word.replace(/^[+-]/, ""));
     return word.startsWith("-") && micros !== 0 ? -micros : micros;
@@ -155,7 +155,7 @@ export const SIGNED: Word<number> = {
 };
 
 export const SHARE: Word<Share> = {
-  shown: "N/N",
+  usage: "N/N",
   parse(word) {
     const [hits = "", outOf = "", more] = word.split("/");
     if (more !== undefined) fail(`${word} is not a fraction like 1/100`);
@@ -166,7 +166,7 @@ export const SHARE: Word<Share> = {
 };
 
 export const RANGE: Word<{ readonly min: number; readonly max: number }> = {
-  shown: "TIME..TIME",
+  usage: "TIME..TIME",
   parse(word) {
     const [least = "", most = "", more] = word.split("..");
     if (more !== undefined) fail(`${word} is not a range like 5ms..40ms`);

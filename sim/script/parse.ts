@@ -18,8 +18,8 @@ export function parseScript(text: string): ParsedScript {
     const words = new Words(each);
     if (words.done() || each.trimStart().startsWith("//")) continue;
     try {
-      if (words.ifNext(/^seed$/)) seed = whole(0, Number.MAX_SAFE_INTEGER).parse(words.take("a seed"));
-      else if (words.ifNext(/^cluster$/)) cluster = CLUSTER.parse(words);
+      if (words.takeIf(/^seed$/)) seed = whole(0, Number.MAX_SAFE_INTEGER).parse(words.take("a seed"));
+      else if (words.takeIf(/^cluster$/)) cluster = CLUSTER.parse(words);
       else lines.push(parseLine(words));
       words.end();
     } catch (trouble) {
@@ -31,11 +31,11 @@ export function parseScript(text: string): ParsedScript {
 }
 
 function parseLine(words: Words): Line {
-  if (words.ifNext(/^run$/)) {
+  if (words.takeIf(/^run$/)) {
     if (words.take("`until`") !== "until") fail("`until` and a time are missing");
     return { at: TIME.parse(words.take("a time")), verb: { kind: "run" } };
   }
-  const at = words.ifNext(/^at$/) ? TIME.parse(words.take("a time")) : 0;
+  const at = words.takeIf(/^at$/) ? TIME.parse(words.take("a time")) : 0;
   const verb = parseVerb(words, VERBS);
   return verb.kind === "config" && at > 0
     ? fail("config cannot have a time: it applies from the start")

@@ -12,7 +12,7 @@ export type CleanRules = {
 };
 
 export const CLEAN_RULES: Word<CleanRules> = {
-  shown: "MIN,MAX,RECENT[,list]",
+  usage: "MIN,MAX,RECENT[,list]",
   parse(word) {
     const [min = "", max = "", recent = "", list, more] = word.split(",");
     if (more !== undefined || (list !== undefined && list !== "list"))

@@ -144,7 +144,7 @@ const IN_ORDER: Word<Features> = {
   parse: (text) => FEATURES.filter((each) => FEATURE_LIST.parse(text).includes(each)),
 };
 const CONTENT: Word<number> = {
-  shown: "#N",
+  usage: "#N",
   parse: (text) =>
     text.startsWith("#")
       ? whole(0, 1e9).parse(text.slice(1))
@@ -152,7 +152,7 @@ const CONTENT: Word<number> = {
   print: (content) => `#${content}`,
 };
 const FILE: Word<string> = {
-  shown: "FILE",
+  usage: "FILE",
   parse(text) {
     try {
       return decodeURIComponent(text);
@@ -173,7 +173,7 @@ const machine = usual("machine", HOST, null, "start with the machine ID of this 
 const nthFile = always("nth", whole(0, 1e6), 0);
 
 const arrow: Piece<{ from: string; to: string }> = {
-  shown: "FROM>TO",
+  usage: "FROM>TO",
   parse(words) {
     const text = words.take("FROM>TO");
     const [first, second, more] = text.split(">");
@@ -185,7 +185,7 @@ const arrow: Piece<{ from: string; to: string }> = {
 };
 
 const pair: Piece<{ from: string; to: string; oneWay: boolean }> = {
-  shown: "FROM TO|FROM>TO",
+  usage: "FROM TO|FROM>TO",
   parse: (words) =>
     words.isNext(/>/)
       ? { ...arrow.parse(words), oneWay: true }
@@ -194,13 +194,13 @@ const pair: Piece<{ from: string; to: string; oneWay: boolean }> = {
 };
 
 const pairOrAll: Piece<MembersOf<typeof pair> & { only?: undefined }> = {
-  shown: `[${pair.shown}]`,
+  usage: `[${pair.usage}]`,
   parse: (words) => (words.done() ? { from: "*", to: "*", oneWay: false } : pair.parse(words)),
   print: (ends) => (ends.from === "*" && ends.to === "*" && !ends.oneWay ? [] : pair.print(ends)),
 };
 
 const diskLeft: Piece<{ disk: string; only?: Place }> = {
-  shown: "[disk|images|indexes=weak|ordered|kept|empty|old|HOST]",
+  usage: "[disk|images|indexes=weak|ordered|kept|empty|old|HOST]",
   about:
     "`empty`: a new disk; `old`: the copy made by `save`; HOST: a copy of that server's disk. With `images` or `indexes`, the process is killed and only that disk is replaced",
   names: ["disk", ...PLACES],
@@ -256,7 +256,7 @@ function serversAfter<const Key extends string>(
   purpose: string,
 ): Piece<Record<Key, readonly string[]>> {
   return {
-    shown: `${key} HOST...`,
+    usage: `${key} HOST...`,
     parse(words) {
       literal(key, `\`${key}\` and its servers are missing`).parse(words);
       const named: readonly string[] = words.rest().map(HOST.parse);
@@ -445,17 +445,17 @@ type Trigger = {
  * same names.
  */
 const trigger: Piece<Trigger> = {
-  shown: "[nth=N] [call=CALL:N] [+TIME] VERB ...",
+  usage: "[nth=N] [call=CALL:N] [+TIME] VERB ...",
   about: "the nth time the phase is entered from now, after the Nth such disk call in it, plus this delay",
   parse(words) {
-    const nth = NTH.parse(words.ifNext(/^nth=/)?.slice("nth=".length) ?? "1");
-    const calls = words.ifNext(/^call=/)?.slice("call=".length);
+    const nth = NTH.parse(words.takeIf(/^nth=/)?.slice("nth=".length) ?? "1");
+    const calls = words.takeIf(/^call=/)?.slice("call=".length);
     const [name = "", count = "1", more] = calls?.split(":") ?? [];
     if (more !== undefined) fail(`${calls} is not a call like sync:3`);
     return {
       nth,
       call: calls === undefined ? null : { name: CALL.parse(name), nth: NTH.parse(count) },
-      delay: TIME.parse(words.ifNext(/^\+/)?.slice(1) ?? "0s"),
+      delay: TIME.parse(words.takeIf(/^\+/)?.slice(1) ?? "0s"),
       deed: parseVerb(words, DEEDS) as Deed,
     };
   },
@@ -494,7 +494,7 @@ const KNOBS = form(
 );
 const limits: Piece<{ limits?: Knobs }> = {
   ...KNOBS,
-  shown: "[BOUND=N]...",
+  usage: "[BOUND=N]...",
   parse(words) {
     const found = KNOBS.parse(words);
     return Object.keys(found).length === 0 ? {} : { limits: found };

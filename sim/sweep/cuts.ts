@@ -28,7 +28,7 @@ export function* everyCut(
   if (draws !== undefined || disk.unsynced() > EXHAUSTIVE_MAX) {
     const stream = keyed("sweep", seed);
     for (let left = draws ?? SAMPLES; left > 0; left--)
-      yield disk.leftBy((bound) => belowOf(stream, bound), how, settle);
+      yield disk.imageAfterCrash((bound) => belowOf(stream, bound), how, settle);
     return;
   }
   const path: { chosen: number; readonly bound: number }[] = [];
@@ -40,7 +40,7 @@ export function* everyCut(
       at += 1;
       return step.chosen;
     };
-    yield disk.leftBy(choose, how, settle);
+    yield disk.imageAfterCrash(choose, how, settle);
     for (let last = path.at(-1); last !== undefined && last.chosen + 1 >= last.bound; last = path.at(-1))
       path.pop();
     const last = path.at(-1);

@@ -27,7 +27,7 @@ type Step = {
   readonly text: string;
   readonly kind: "sync" | "shows" | "other";
   /** The path that is synced, or the directory that is modified. */
-  readonly place: string;
+  readonly path: string;
 };
 
 const TEMPORARY = ".tmp.";
@@ -82,10 +82,10 @@ type Part = { readonly request: string; readonly text: string; readonly calls: r
 function partsOf(steps: readonly Step[]): readonly Part[] {
   const parts: Part[] = [];
   let calls: number[] = [];
-  for (const [at, { request, kind, place }] of steps.entries()) {
+  for (const [at, { request, kind, path: place }] of steps.entries()) {
     const first = steps[calls[0] ?? at];
     if (first?.request !== request) calls = [];
-    const isEnd = kind === "sync" && calls.length > 0 && first?.place === place;
+    const isEnd = kind === "sync" && calls.length > 0 && first?.path === place;
     if (kind === "shows" || isEnd) calls.push(at);
     if (!isEnd) continue;
     parts.push({ request, text: first.text, calls });
@@ -170,14 +170,14 @@ function describe(
   if (call.call === "sync" || call.call === "sync_file_system") {
     const place = places.get(call.call === "sync" ? call.handle : call.dir) ?? "";
     const after = changed.get(place);
-    return { kind: "sync", place, text: `sync of ${place}${after === undefined ? "" : ` after ${after}`}` };
+    return { kind: "sync", path: place, text: `sync of ${place}${after === undefined ? "" : ` after ${after}`}` };
   }
   const dir = places.get("dir" in call ? call.dir : "fromDir" in call ? call.fromDir : undefined) ?? "";
   const names = call.call === "rename" ? [call.from, call.to] : "name" in call ? [call.name] : [];
   const text = [call.call, names.map(plain).join(" to ")].join(" ");
   if (names.length > 0) changed.set(dir, text);
   const isSeen = !dir.includes(TEMPORARY) && names.some((name) => !name.startsWith(TEMPORARY));
-  return { kind: isSeen && SHOWS.has(call.call) ? "shows" : "other", place: dir, text };
+  return { kind: isSeen && SHOWS.has(call.call) ? "shows" : "other", path: dir, text };
 }
 const SHOWS: ReadonlySet<FsCall["call"]> = new Set(["rename", "unlink"]);
 

@@ -23,7 +23,7 @@ import { blocksIn, titleOf } from "./message-kind.ts";
 export type Watched = {
   hosts(): readonly (Pick<Host, "name" | "state" | "inspect"> & {
     readonly station: Pick<Host["station"], "address">;
-    readonly disk: Pick<Host["disk"], "callCount" | "roots" | "layers">;
+    readonly disk: Pick<Host["disk"], "callCount" | "roots" | "listDurability">;
   })[];
 };
 
@@ -80,21 +80,21 @@ export function recordingOf(
   calm = "no invariant was violated",
 ): Recording {
   const { time, failure } = run;
-  const story = failure === null ? null : teller.tell(failure);
+  const story = failure === null ? null : teller.explain(failure);
   const verdict = story?.verdict ?? calm;
   recorder.end(time, failure?.host ?? null, verdict);
   return {
     ...run,
     verdict,
     promise: failure === null ? null : PROMISES[failure.code],
-    failing: failure === null ? null : recorder.lastOf(failure.host),
+    failing: failure === null ? null : recorder.lastContentOf(failure.host),
     story: (story?.sentences ?? []).map(({ id, time: at, hit, text }) => ({
-      entry: recorder.placeOf(id, hit),
+      entry: recorder.positionOf(id, hit),
       time: at,
       hit,
       text,
     })),
-    past: [...new Set(Array.from(story?.past ?? [], (id) => recorder.placeOf(id, false)))].toSorted(
+    past: [...new Set(Array.from(story?.past ?? [], (id) => recorder.positionOf(id, false)))].toSorted(
       (a, b) => a - b,
     ),
     ...recorder.found(),
@@ -293,14 +293,14 @@ export function createRecorder(names: BlockNames, { states: wanted }: Pick<Recor
     /**
      * Returns the entry index of an event or, if `hit` is set, of the first network fault on a message that it sent.
      */
-    placeOf(id: number, hit: boolean): number {
+    positionOf(id: number, hit: boolean): number {
       return (hit ? mishapPlaces.get(id) : undefined) ?? places.get(id) ?? 0;
     },
     /**
      * Returns the index of the host's last entry before the verdict, or of the last entry of any host if `host` is
      * null.
      */
-    lastOf: (host: string | null): number =>
+    lastContentOf: (host: string | null): number =>
       entries.findLastIndex((entry) => entry.kind !== "end" && (host === null || entry.host === host)),
     found: (): Found => ({
       hosts,

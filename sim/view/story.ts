@@ -46,7 +46,7 @@ export type Story = {
 export type Teller = {
   readonly reader: TraceReader;
   readonly mishap: (mishap: Mishap, cause: number) => void;
-  tell(failure: Failure): Story;
+  explain(failure: Failure): Story;
 };
 
 const OWN_MARKS_MAX = 4;
@@ -83,7 +83,7 @@ const SAID: Readonly<Record<string, string>> = {
 export function storyOf(script: Script, cast: Cast, crypto: Crypto): readonly string[] {
   const teller = createTeller(cast.speaks);
   const { failure } = runScript(script, cast, { crypto, reader: teller.reader, mishap: teller.mishap });
-  return failure === null ? [] : printStory(teller.tell(failure), failure);
+  return failure === null ? [] : printStory(teller.explain(failure), failure);
 }
 
 /** Formats a causal trace, collapsing consecutive identical lines into one. */
@@ -117,7 +117,7 @@ export function createTeller(speaks = true): Teller {
       },
     },
     mishap: (mishap, cause) => void mishaps.push({ mishap, time: now, cause }),
-    tell(failure) {
+    explain(failure) {
       const past = pastOf(failure.host, lastAt, happened, before);
       const images = imagesOf(happened);
       const said = speaks ? (host: string, effect: Effect) => saidOf(host, effect, images) : ownMarkOf;

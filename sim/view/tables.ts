@@ -10,11 +10,11 @@ const DELETE = 0x7f;
 export function diskOf({
   disk,
 }: {
-  readonly disk: Pick<Host["disk"], "roots" | "layers">;
+  readonly disk: Pick<Host["disk"], "roots" | "listDurability">;
 }): ReadonlyMap<string, string> {
   const out = new Map<string, string>();
   for (const root of disk.roots()) {
-    for (const layer of disk.layers(root)) out.set(printable(`${root}/${layer.path}`), printLayer(layer));
+    for (const layer of disk.listDurability(root)) out.set(printable(`${root}/${layer.path}`), printLayer(layer));
   }
   return out;
 }

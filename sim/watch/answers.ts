@@ -17,9 +17,9 @@ type Life = {
    * Paths that have had no tree since the process started. A tree that disappears later is ignored, because the server
    * may not notice.
    */
-  readonly bare: Set<string>;
+  readonly emptyPaths: Set<string>;
   /** The path of each pending `GetIndexAt` request, by connection and request ID. */
-  readonly asked: Map<string, string>;
+  readonly indexRequests: Map<string, string>;
 };
 
 /**
@@ -30,7 +30,7 @@ const FRAME_BYTES_MAX = 4_096;
 /** Offset of the image ID from the end of an index, which ends with the ID and a newline. */
 const ID_AT = -65;
 
-export function watchAnswers({ script, world, oracle, sites, clients }: Watched, has: Has): Watcher {
+export function watchAnswers({ script, world, oracle, checkedServers: sites, clients }: Watched, has: Has): Watcher {
   if (has("*", ...OF_LIES)) return {};
   const lives = new Map<string, Life>();
   /** The images that servers have confirmed, keyed by server, path and image. */
@@ -44,7 +44,7 @@ export function watchAnswers({ script, world, oracle, sites, clients }: Watched,
 
   function isBare(name: string, path: string): boolean {
     const site = sites.get(name);
-    return site !== undefined && lives.get(name)?.bare.has(path) === true && treeAt(site, path) === null;
+    return site !== undefined && lives.get(name)?.emptyPaths.has(path) === true && treeAt(site, path) === null;
   }
 
   function judge({ name }: Pick<Host, "name">, verb: string, path: string, image: string): void {
@@ -54,7 +54,7 @@ export function watchAnswers({ script, world, oracle, sites, clients }: Watched,
       throw new Violation("received_early", `${name} ${verb} ${path} before its after hook finished`);
   }
 
-  function sent(host: Host, { asked }: Life, conn: number, { kind, type, id, body }: Frame): void {
+  function sent(host: Host, { indexRequests: asked }: Life, conn: number, { kind, type, id, body }: Frame): void {
     if (type === "ReceivedImage" && memberOf(body, "forwarded") !== true) {
       const [path, image] = [memberOf(body, "path"), memberOf(body, "id")];
       if (typeof path === "string" && image instanceof Uint8Array) {
@@ -88,10 +88,10 @@ export function watchAnswers({ script, world, oracle, sites, clients }: Watched,
       const isSure = !has(name, "fail") && !has("*", "config") && script.cluster.clean === undefined;
       const paths = isSure ? Array.from(clients.values(), ({ upload }) => upload.path) : [];
       const bare = new Set(paths.filter((path) => treeAt(site, path) === null));
-      lives.set(name, { bare, asked: new Map() });
+      lives.set(name, { emptyPaths: bare, indexRequests: new Map() });
     },
     said({ name }, { mark, path }) {
-      if (mark === "download_done") lives.get(name)?.bare.delete(path);
+      if (mark === "download_done") lives.get(name)?.emptyPaths.delete(path);
     },
     stepped(host, event, effects) {
       const life = lives.get(host.name);
@@ -99,15 +99,15 @@ export function watchAnswers({ script, world, oracle, sites, clients }: Watched,
       const request = event.kind === "frame" && isShort(event.bytes) ? readFrame(event.bytes) : null;
       const path = request?.type === "GetIndexAt" ? memberOf(request.body, "path") : null;
       if (event.kind === "frame" && request?.kind === "request" && typeof path === "string")
-        life.asked.set(`${event.conn} ${request.id}`, path);
+        life.indexRequests.set(`${event.conn} ${request.id}`, path);
       for (const effect of effects) {
-        if (effect.kind !== "send_frame" || (life.asked.size === 0 && !isShort(effect.bytes))) continue;
+        if (effect.kind !== "send_frame" || (life.indexRequests.size === 0 && !isShort(effect.bytes))) continue;
         const frame = readFrame(effect.bytes);
         if (frame !== null) sent(host, life, effect.conn, frame);
       }
     },
-    looked({ name }, state) {
-      for (const path of lives.get(name)?.bare ?? []) {
+    polled({ name }, state) {
+      for (const path of lives.get(name)?.emptyPaths ?? []) {
         const { committed, promised } = entryAt(state, path);
         if (committed !== null && promised === null && isBare(name, path))
           throw new Violation(
@@ -118,8 +118,8 @@ export function watchAnswers({ script, world, oracle, sites, clients }: Watched,
     },
     reported({ name }, report) {
       if (report.type !== "confirmed") return;
-      const server = world.network.stationAt(report.host)?.name;
-      const isByReceipt = report.relayedBy !== undefined && sites.get(server ?? "")?.isOld === true;
+      const server = world.network.endpointAt(report.host)?.name;
+      const isByReceipt = report.relayedBy !== undefined && sites.get(server ?? "")?.isLegacy === true;
       if (
         server !== undefined &&
         !(isByReceipt ? receipts : confirmed).has(`${server} ${report.path} ${report.image}`)

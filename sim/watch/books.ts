@@ -11,8 +11,8 @@ import { Violation } from "../oracle/oracle.ts";
 import type { Watcher } from "./watcher.ts";
 
 type ValueOf<Table> = Table extends ReadonlyMap<unknown, infer Value> ? Value : never;
-type Waiting = ValueOf<NodeState["life"]["operations"]["waiting"]>;
-type Tag = ValueOf<ValueOf<NodeState["links"]["conns"]>["calls"]>["tag"];
+type Waiting = ValueOf<NodeState["runtime"]["operations"]["waiting"]>;
+type Tag = ValueOf<ValueOf<NodeState["connections"]["conns"]>["calls"]>["tag"];
 type Entry = ValueOf<ValueOf<NodeState["catalog"]["bases"]>["entries"]>;
 type Download = ValueOf<NodeState["downloads"]["running"]>;
 
@@ -27,136 +27,136 @@ type Rules = Readonly<Record<string, (books: Books) => boolean>>;
 
 /** Rules that must hold after every step. */
 const ALWAYS: Rules = {
-  "open requests": ({ links, calls }) => links.calls === calls.length,
-  "dialled connections": ({ links: { conns, dialled } }) =>
+  "open requests": ({ connections: links, calls }) => links.calls === calls.length,
+  "dialled connections": ({ connections: { conns, dialled } }) =>
     all(dialled, ([address, conn]) => conns.get(conn)?.address === address) &&
     all(conns, ([conn, { side, address }]) => side === "accepted" || dialled.get(address) === conn),
-  "response credit": ({ links, serving: { credit } }) => {
+  "response credit": ({ connections: links, serving: { credit } }) => {
     const accounts = [...credit.accounts.values()];
     const bytes = (isPeer: boolean): number =>
       sum(accounts, (each) => (each.isPeer === isPeer ? each.readingBytes + sum(each.unsent, Number) : 0));
     return (
       all(credit.accounts.keys(), (conn) => links.conns.has(conn)) &&
-      credit.peers === bytes(true) &&
-      credit.strangers === bytes(false) &&
+      credit.peerBytes === bytes(true) &&
+      credit.unlistedBytes === bytes(false) &&
       credit.shared === sum(accounts, (each) => (each.isShared ? each.reading + each.unsent.length : 0)) &&
       credit.parked === sum(accounts, (each) => (each.isPeer ? 0 : each.parked.length)) &&
       credit.waiting.size === sum(accounts, (each) => Math.sign(each.parked.length))
     );
   },
-  "pending responses": ({ links, serving: { credit, pace }, publish, waiting, fetches }) =>
+  "pending responses": ({ connections: links, serving: { credit, pace }, admission: publish, waiting, fetches }) =>
     waiting.some(({ kind }) => kind.startsWith("serve_")) ||
     publish.uploads.size + fetches.length > 0 ||
-    (pace.begun === 0 &&
-      all(links.conns, ([conn, { answering }]) => {
+    (pace.reserved === 0 &&
+      all(links.conns, ([conn, { incomingRequests: answering }]) => {
         const { parked = [], reading = 0, readingBytes = 0 } = credit.accounts.get(conn) ?? {};
         return answering === parked.length && reading === 0 && readingBytes === 0;
       })),
   "indexes held for responses": (books) => {
     const { indexes, indexWaiters } = books.serving;
     return (
-      indexes.bytes === sum(indexes.held.values(), bytesOfIndex) &&
+      indexes.bytes === sum(indexes.indexes.values(), bytesOfIndex) &&
       indexWaiters.size === awaited(books, "serve_load")
     );
   },
-  "waiting clients": ({ links, watch: { byConn, paths, images } }) =>
+  "waiting clients": ({ connections: links, receipts: { byConn, paths, images } }) =>
     all(byConn.keys(), (conn) => links.conns.has(conn)) &&
     all(
       [...paths.values(), ...images.values()],
       (conns) => conns.size > 0 && all(conns, (c) => byConn.has(c)),
     ),
   uploads: (books) => {
-    const { uploads, turns, storing } = books.publish;
+    const { uploads, queues: turns, storing } = books.admission;
     return (
       storing.size === awaited(books, "store") &&
       uploads.size === awaited(books, "verify") + sum(turns.values(), ({ length }) => length) &&
       books.downloads.early.size <= storing.size &&
-      all(books.downloads.sentIndexes.keys(), (conn) => books.links.conns.has(conn))
+      all(books.downloads.pushedIndexes.keys(), (conn) => books.connections.conns.has(conn))
     );
   },
   "images in the catalog": ({ catalog, entries }) =>
     catalog.images === entries.length &&
     catalog.committed === sum(entries, ({ committed }) => Number(committed !== null)) &&
-    catalog.promises === sum(entries, ({ promised }) => Number(promised !== null)) &&
+    catalog.pendingUploads === sum(entries, ({ pending: promised }) => Number(promised !== null)) &&
     isTally(
-      catalog.uses,
-      entries.flatMap(({ committed, promised }) =>
+      catalog.refCounts,
+      entries.flatMap(({ committed, pending: promised }) =>
         [committed, promised].flatMap((each) => each?.image ?? []),
       ),
     ),
-  "retained versions": ({ history: { kept, uses } }) =>
+  "retained versions": ({ history: { retained: kept, uses } }) =>
     isTally(
       uses,
       [...kept.values()].flat().map(({ version }) => version.image),
     ),
   "pending path operations": ({ entries, downloads: { running }, retention, waiting }) =>
-    all(running, ([at, { promised }]) =>
-      entries.some((entry) => entry.path === at && entry.promised?.stage === promised.stage),
+    all(running, ([at, { pending: promised }]) =>
+      entries.some((entry) => entry.path === at && entry.pending?.stage === promised.stage),
     ) &&
-    all(entries, ({ path, promised, work }) => {
+    all(entries, ({ path, pending: promised, work }) => {
       const isRestored = waiting.some((each) => each.kind === "restore" && each.path === path);
       if (promised !== null && !running.has(path) && !isRestored) return false;
       return work === "none" || (work === "removing" ? retention.running : running).has(path);
     }),
-  "download slots": ({ reconcile, downloads, publish, config: { limits } }) =>
+  "download slots": ({ antiEntropy: reconcile, downloads, admission: publish, config: { limits } }) =>
     reconcile.backlog.length === 0 ||
     downloads.running.size + publish.uploads.size >=
       Math.min(limits.downloadsPerBaseMax, limits.downloadsInflightMax, limits.pendingUploadsMax / 2),
   "block requests": ({ fetches, calls, waiting, downloads }) =>
-    (calls.length > 0 || downloads.pacing.pace.begun === 0) &&
-    all(fetches, ({ promised, slots, sources, early }) => {
+    (calls.length > 0 || downloads.pacing.pace.reserved === 0) &&
+    all(fetches, ({ pending: promised, slots, sources, early }) => {
       const isOwn = (each: Tag | Waiting): boolean => each.kind === "fetch" && each.stage === promised.stage;
       if (calls.some(isOwn)) return true;
       const isWriting = early !== null || waiting.some(isOwn);
       return (
         sum(sources.values(), ({ inflight }) => inflight) === 0 &&
-        (isWriting || (slots?.onWayBytes ?? 0) === 0)
+        (isWriting || (slots?.inFlightBytes ?? 0) === 0)
       );
     }),
-  followers: ({ links: { conns }, downloads: { following }, fetches }) =>
-    all(following.others.values(), (each) => each.size > 0 && all(each.keys(), (conn) => conns.has(conn))) &&
+  followers: ({ connections: { conns }, downloads: { subscriptions: following }, fetches }) =>
+    all(following.incoming.values(), (each) => each.size > 0 && all(each.keys(), (conn) => conns.has(conn))) &&
     all(
-      following.own.values(),
-      ({ conn, stage }) => conns.has(conn) && fetches.some(({ promised }) => promised.stage === stage),
+      following.outgoing.values(),
+      ({ conn, stage }) => conns.has(conn) && fetches.some(({ pending: promised }) => promised.stage === stage),
     ),
   peers: ({ gossip: { view } }) =>
-    all(view.talking, (peer) => view.peers.get(peer.machine) === peer) &&
-    all(view.peers.values(), (peer) => view.listed.get(peer.address)?.occupant === peer) &&
-    all(view.listed.values(), ({ address, occupant }) => (occupant?.address ?? address) === address) &&
+    all(view.activePeers, (peer) => view.peers.get(peer.machine) === peer) &&
+    all(view.peers.values(), (peer) => view.listed.get(peer.address)?.currentPeer === peer) &&
+    all(view.listed.values(), ({ address, currentPeer: occupant }) => (occupant?.address ?? address) === address) &&
     view.sorted.length + view.arrived.length === view.peers.size,
   "peer requests": (books) =>
-    books.gossip.view.identityAsks === awaited(books, "identity") &&
-    books.peers.silentAsks === awaited(books, "silent") &&
-    books.trust.modeAsks === awaited(books, "mode"),
-  "disk requests": ({ standstill, life }) =>
-    all(standstill.disks.asked.keys(), (op) => life.operations.waiting.has(op)),
+    books.gossip.view.identityRequests === awaited(books, "identity") &&
+    books.membership.probesInFlight === awaited(books, "silent") &&
+    books.auth.modeQueriesInFlight === awaited(books, "mode"),
+  "disk requests": ({ stalls: standstill, runtime: life }) =>
+    all(standstill.disks.inFlight.keys(), (op) => life.operations.waiting.has(op)),
   scrubs: (books) =>
-    Number(books.scrub.open) === awaited(books, "scrub") &&
+    Number(books.scrub.isReadInFlight) === awaited(books, "scrub") &&
     new Set(books.scrub.rechecks.map(({ root }) => root)).size === awaited(books, "recheck"),
   commands: (books) => books.hooks.running.size === awaited(books, "hook") + awaited(books, "hook_changes"),
   removals: (books) =>
-    books.retention.running.size === awaited(books, "remove") + books.chores.unremoved.length &&
+    books.retention.running.size === awaited(books, "remove") + books.gc.failedRemovals.length &&
     all(books.retention.stuck, (path) => books.retention.running.has(path)),
 };
 
 /** Rules that must hold once the cluster has converged and is idle. */
 const AT_REST: Rules = {
-  "queued uploads": ({ publish }) => publish.uploads.size === 0,
-  "pending hooks": ({ hooks }) => hooks.due.length + hooks.running.size === 0,
-  "download shares": ({ chores, downloads }) => chores.heirs.size + downloads.following.own.size === 0,
+  "queued uploads": ({ admission: publish }) => publish.uploads.size === 0,
+  "pending hooks": ({ hooks }) => hooks.queue.length + hooks.running.size === 0,
+  "download shares": ({ gc: chores, downloads }) => chores.successors.size + downloads.subscriptions.outgoing.size === 0,
   "queued scrubs": ({ scrub }) => scrub.rechecks.length + scrub.postponed.size === 0,
   removals: ({ retention }) => retention.running.size + retention.waiting.length === 0,
-  "missing images": ({ catalog }) => all(catalog.rare.values(), ({ isMissing }) => !isMissing),
+  "missing images": ({ catalog }) => all(catalog.sparse.values(), ({ isMissing }) => !isMissing),
   "canary releases": ({ canary }) => canary.running.size === 0,
-  "queued offers": ({ reconcile }) => reconcile.backlog.length + reconcile.asking.size === 0,
-  "trees to be deleted": ({ chores }) => chores.oldTrees.length + chores.uncleaned.length === 0,
+  "queued offers": ({ antiEntropy: reconcile }) => reconcile.backlog.length + reconcile.inFlight.size === 0,
+  "trees to be deleted": ({ gc: chores }) => chores.oldTrees.length + chores.failedCleanups.length === 0,
   "downloads of peers": ({ gossip: { view } }) =>
-    all(view.talking, ({ inProgress }) => inProgress.size === 0),
+    all(view.activePeers, ({ inProgress }) => inProgress.size === 0),
 };
 
 export function watchBooks(): Watcher {
   return {
-    looked({ name }, state) {
+    polled({ name }, state) {
       const wrong = brokenIn(ALWAYS, state);
       if (wrong !== undefined)
         throw new Violation("books_differ", `${name} has inconsistent accounting of its ${wrong}`);
@@ -171,7 +171,7 @@ export function watchBooks(): Watcher {
 }
 
 function brokenIn(rules: Rules, state: NodeState): string | undefined {
-  const { life, links, catalog, downloads } = state;
+  const { runtime: life, connections: links, catalog, downloads } = state;
   const books: Books = {
     ...state,
     waiting: [...life.operations.waiting.values()],

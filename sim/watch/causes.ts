@@ -28,7 +28,7 @@ type Life = {
   /** The server's clock error at the first poll, in milliseconds. */
   errorMs: number | null;
   /** Images detected as damaged or missing and not yet downloaded again, keyed by trace event and path. */
-  readonly found: Set<string>;
+  readonly detected: Set<string>;
   /** Paths whose current download has hit a disk error. */
   readonly failing: Set<string>;
   /** True once recovery has finished. Before that, the server may resume a repair without logging a reason. */
@@ -40,11 +40,11 @@ type Server = { readonly host: Host; readonly spec: NodeSpec; readonly life: Lif
 
 type Row = {
   /** Returns true if the script gives this host a cause for the problem. If absent, the problem is always allowed. */
-  readonly may?: (host: string) => boolean;
+  readonly isAllowed?: (host: string) => boolean;
   /** A deadline and a condition: once the condition has held for that long, the problem must be reported. */
-  readonly sure?: readonly [micros: number, holds: (server: Server) => boolean];
+  readonly required?: readonly [micros: number, holds: (server: Server) => boolean];
   /** Returns true if the cause may persist after the faults have ended. If absent, the problem must clear. */
-  readonly lasts?: (server: Server, about: string) => boolean;
+  readonly mayPersist?: (server: Server, about: string) => boolean;
 };
 
 /** Clock errors safely above and safely below one minute, which is the threshold for reporting a problem. */
@@ -90,7 +90,7 @@ function rowsOf(cluster: Watched, has: Has): Readonly<Record<string, Row>> {
       .filter(({ peers }) => peers.some(({ name }) => name === spec.name));
   const isOnlyClock = ({ name }: Host): boolean =>
     [...nodes.keys()].every((each) => each === name || !has(each, "clock"));
-  const hasFound = ({ found }: Life, mark: string): boolean =>
+  const hasFound = ({ detected: found }: Life, mark: string): boolean =>
     [...found].some((each) => each.startsWith(mark));
   const hasFailed = ({ name }: Host, path: string): boolean =>
     failsAfter(cluster, path, imageAt(cluster, name, path));
@@ -101,11 +101,11 @@ function rowsOf(cluster: Watched, has: Has): Readonly<Record<string, Row>> {
     const others = [...clients.values()].filter((each) => each.upload.path === path && !own.includes(each));
     return own.length > 0 && others.every((each) => (signedBy(each.name)?.timestamp ?? 0) < first);
   };
-  const ofNetwork: Row = { may: isRough, lasts: () => has("*", ...UNLISTED) };
+  const ofNetwork: Row = { isAllowed: isRough, mayPersist: () => has("*", ...UNLISTED) };
   return {
     "clocks of peers": {
-      may: () => has("*", "clock"),
-      sure: [
+      isAllowed: () => has("*", "clock"),
+      required: [
         15 * SECOND,
         (server) =>
           isGentle &&
@@ -114,22 +114,22 @@ function rowsOf(cluster: Watched, has: Has): Readonly<Record<string, Row>> {
           beside(server).length >= 2 &&
           Math.abs(server.host.clock.errorMs()) > FAR_MS,
       ],
-      lasts: ({ host }) => !isOnlyClock(host) || Math.abs(host.clock.errorMs()) > NEAR_MS,
+      mayPersist: ({ host }) => !isOnlyClock(host) || Math.abs(host.clock.errorMs()) > NEAR_MS,
     },
     clock: {
-      may: of("clock", ...OF_DISK),
-      sure: [
+      isAllowed: of("clock", ...OF_DISK),
+      required: [
         15 * SECOND,
         ({ host, spec, life }) =>
           spec.clean !== null &&
           !has(host.name, "reload") &&
           Math.abs(host.clock.errorMs() - (life.errorMs ?? 0)) > FAR_MS,
       ],
-      lasts: always,
+      mayPersist: always,
     },
     "machine id": {
-      may: () => has("*", "clone"),
-      sure: [
+      isAllowed: () => has("*", "clone"),
+      required: [
         30 * SECOND,
         (server) =>
           isGentle &&
@@ -138,8 +138,8 @@ function rowsOf(cluster: Watched, has: Has): Readonly<Record<string, Row>> {
       ],
     },
     "key of ": {
-      may: () => has("*", "secure"),
-      sure: [
+      isAllowed: () => has("*", "secure"),
+      required: [
         75 * SECOND,
         (server) => {
           const { mode, keys = [] } = server.spec.security ?? {};
@@ -148,36 +148,36 @@ function rowsOf(cluster: Watched, has: Has): Readonly<Record<string, Row>> {
           return isGentle && mode === "closed" && beside(server).some(isForeign);
         },
       ],
-      lasts: () => new Set(Array.from(nodes.values(), ({ security }) => JSON.stringify(security))).size > 1,
+      mayPersist: () => new Set(Array.from(nodes.values(), ({ security }) => JSON.stringify(security))).size > 1,
     },
     network: ofNetwork,
     "peer ": ofNetwork,
     "connections of ": ofNetwork,
-    "frozen disk ": { may: of("freeze", "hang", "slow", "pause") },
+    "frozen disk ": { isAllowed: of("freeze", "hang", "slow", "pause") },
     "space in ": {
-      may: of("space"),
-      sure: [30 * SECOND, ({ spec }) => spec.space.some(({ freeBytes }) => freeBytes < RESERVE_BYTES)],
+      isAllowed: of("space"),
+      required: [30 * SECOND, ({ spec }) => spec.space.some(({ freeBytes }) => freeBytes < RESERVE_BYTES)],
     },
     "keep list of ": {
-      sure: [
+      required: [
         12 * SECOND,
         ({ spec }) => spec.clean?.list === true && spec.keepList === null && !has(spec.name, "reload"),
       ],
-      lasts: always,
+      mayPersist: always,
     },
     "damage of ": {
-      may: of(...OF_DAMAGE),
-      sure: [2 * SECOND, ({ life }) => hasFound(life, "image_damaged")],
+      isAllowed: of(...OF_DAMAGE),
+      required: [2 * SECOND, ({ life }) => hasFound(life, "image_damaged")],
       // The problem may persist after a read error, because the server retries the read only after an hour.
-      lasts: ({ host, life }) => has(host.name, "fail") || hasFound(life, "image_damaged"),
+      mayPersist: ({ host, life }) => has(host.name, "fail") || hasFound(life, "image_damaged"),
     },
     "images of ": {
-      may: of(...OF_DAMAGE),
-      sure: [2 * SECOND, ({ life }) => hasFound(life, "image_missing")],
+      isAllowed: of(...OF_DAMAGE),
+      required: [2 * SECOND, ({ life }) => hasFound(life, "image_missing")],
     },
     "hooks of ": {
-      may: () => script.cluster.hooks !== undefined,
-      sure: [
+      isAllowed: () => script.cluster.hooks !== undefined,
+      required: [
         5 * SECOND,
         ({ host, spec }) =>
           spec.hooks != null &&
@@ -185,23 +185,23 @@ function rowsOf(cluster: Watched, has: Has): Readonly<Record<string, Row>> {
           !host.isHooking() &&
           [...clients.values()].some(({ upload }) => hasFailed(host, upload.path)),
       ],
-      lasts({ host }, about) {
+      mayPersist({ host }, about) {
         const path = about.slice("hooks of ".length);
         return script.cluster.hooks?.timeout != null || hasFailed(host, path) || !hasNewest(host, path);
       },
     },
-    "download ": { lasts: () => hasBytes || has("*", ...APART) },
-    "mount in ": { may: of("mount") },
-    "cleanup of ": { may: of(...OF_DISK, "reload") },
-    "removal of ": { may: of(...OF_DISK, "reload") },
+    "download ": { mayPersist: () => hasBytes || has("*", ...APART) },
+    "mount in ": { isAllowed: of("mount") },
+    "cleanup of ": { isAllowed: of(...OF_DISK, "reload") },
+    "removal of ": { isAllowed: of(...OF_DISK, "reload") },
     "start: ": {
-      may: of(...OF_DISK, "reload", "keep"),
-      lasts: ({ host }) => has(host.name, ...OF_DAMAGE, "reload", "keep"),
+      isAllowed: of(...OF_DISK, "reload", "keep"),
+      mayPersist: ({ host }) => has(host.name, ...OF_DAMAGE, "reload", "keep"),
     },
-    "upload-keys of ": { may: () => has("*", "keys", "config"), lasts: always },
-    "num-levels of ": { may: () => has("*", "reload", "config"), lasts: always },
-    "listing of ": { may: () => false },
-    "": { lasts: always },
+    "upload-keys of ": { isAllowed: () => has("*", "keys", "config"), mayPersist: always },
+    "num-levels of ": { isAllowed: () => has("*", "reload", "config"), mayPersist: always },
+    "listing of ": { isAllowed: () => false },
+    "": { mayPersist: always },
   };
 }
 
@@ -226,13 +226,13 @@ export function watchCauses(cluster: Watched, has: Has): Watcher {
       void lives.set(name, {
         errorMs: null,
         isUp: false,
-        found: new Set(),
+        detected: new Set(),
         failing: new Set(),
         since: new Map(),
       }),
     said({ name }, { mark, fields, path, image }) {
       const life = lives.get(name);
-      const found = life?.found;
+      const found = life?.detected;
       if (mark === "recovered" && life !== undefined) life.isUp = true;
       const isRepair = mark === "download_started" && imageAt(cluster, name, path) === image;
       const isTold = ["image_damaged", "image_missing"].some((each) => found?.has(`${each} ${path}`));
@@ -256,19 +256,19 @@ export function watchCauses(cluster: Watched, has: Has): Watcher {
         found?.delete(`image_missing ${path}`);
       if (mark === "config_changed" && fields["removed"] !== 0) found?.clear();
       const about = String(fields["about"]);
-      if (mark === "problem" && rowOf(about).may?.(name) === false)
+      if (mark === "problem" && rowOf(about).isAllowed?.(name) === false)
         throw new Violation(
           "problem_unfounded",
           `${name} reports a problem that has no cause, ${about}: ${fields["what"]}`,
         );
     },
-    looked(host, state) {
+    polled(host, state) {
       const server = serverOf(host);
       if (server === null) return;
       const { life } = server;
       const now = world.timeline.now();
       life.errorMs ??= host.clock.errorMs();
-      for (const [kind, { sure }] of rows) {
+      for (const [kind, { required: sure }] of rows) {
         if (sure === undefined) continue;
         if (!sure[1](server) || has(host.name, "pause")) life.since.delete(kind);
         else if (!life.since.has(kind)) life.since.set(kind, now);
@@ -283,7 +283,7 @@ export function watchCauses(cluster: Watched, has: Has): Watcher {
     healed(host, state) {
       const server = serverOf(host);
       const over = problemsOf(state).find(
-        (about) => server !== null && rowOf(about).lasts?.(server, about) !== true,
+        (about) => server !== null && rowOf(about).mayPersist?.(server, about) !== true,
       );
       return over === undefined
         ? null

@@ -54,7 +54,7 @@ const HARMLESS_TO_NETWORK: readonly Verb["kind"][] = [
 /** The per-server results that a client has reported to its user. */
 type Told = {
   /** By server: the reason of each rejection that no later receipt has cancelled. */
-  readonly refusals: Map<string, string>;
+  readonly rejections: Map<string, string>;
   /** Servers whose rejection or abort makes the upload fail, and (in `received`) servers that sent a receipt. */
   readonly fatal: Set<string>;
   readonly received: Set<string>;
@@ -111,7 +111,7 @@ export function watchEndings(cluster: Watched, has: Has): Watcher {
     if (!NO_SOURCE.includes(reason) || ms < SHORTAGE_ABORT_MS * SHARE) return false;
     const holders = [...nodes.keys()].filter((server) => {
       const state: Partial<NodeState> | null = world.host(server)?.inspect() ?? null;
-      const retained = state?.history?.kept.get(path as VPath) ?? [];
+      const retained = state?.history?.retained.get(path as VPath) ?? [];
       return (
         entryAt(state, path).committed === image || retained.some(({ version }) => version.image === image)
       );
@@ -133,7 +133,7 @@ export function watchEndings(cluster: Watched, has: Has): Watcher {
     const { name, upload } = client;
     const { ok, why, path, image } = report;
     const wrong = (what: string): Violation => new Violation("wrong_status", `${name} reported ${what}`);
-    if (why === "rejected" && own.received.size > 0 && own.refusals.size === 0)
+    if (why === "rejected" && own.received.size > 0 && own.rejections.size === 0)
       throw wrong("a rejection, but every server that rejected its image now has it");
     const lacking = [...own.fatal].find((server) => !own.received.has(server));
     if (ok && lacking !== undefined && upload.confirm === undefined)
@@ -141,7 +141,7 @@ export function watchEndings(cluster: Watched, has: Has): Watcher {
     // Exempt servers that have left the cluster, because a client stops waiting for them. `membership.ts` checks that
     // case.
     const open = [...own.accepted].find(
-      (server) => !own.received.has(server) && !own.refusals.has(server) && !has(server, "leave"),
+      (server) => !own.received.has(server) && !own.rejections.has(server) && !has(server, "leave"),
     );
     if (
       ok &&
@@ -186,14 +186,14 @@ export function watchEndings(cluster: Watched, has: Has): Watcher {
         );
     },
     // If all servers respond, a client that cannot supply the data must get its result promptly.
-    looked({ name }, state) {
+    polled({ name }, state) {
       if (!isResponsive) return;
-      for (const { path, promised, phase } of state.downloads.running.values()) {
+      for (const { path, pending: promised, phase } of state.downloads.running.values()) {
         const since = Math.max(startedAt.get(`${name} ${path}`) ?? Infinity, lastRestartAt);
         const ms = (world.timeline.now() - since) / MILLISECOND;
         if (ms < SOURCELESS_MS || (phase.kind !== "blocks" && phase.kind !== "asking")) continue;
         const client = partialUploaders(path, promised.image).find((each) => {
-          const conns = state.watch.images.get(promised.image)?.size ?? 0;
+          const conns = state.receipts.images.get(promised.image)?.size ?? 0;
           return conns > 0 && world.host(each.name)?.state() === "running";
         });
         if (client !== undefined)
@@ -221,7 +221,7 @@ export function watchEndings(cluster: Watched, has: Has): Watcher {
     reported(client, report) {
       if (!areKnown) return;
       const none = {
-        refusals: new Map(),
+        rejections: new Map(),
         fatal: new Set<string>(),
         received: new Set<string>(),
         accepted: new Set<string>(),
@@ -233,14 +233,14 @@ export function watchEndings(cluster: Watched, has: Has): Watcher {
       const server = serverOf(report);
       if (server === undefined) return;
       if (report.type === "rejected" || report.type === "aborted") {
-        if (!LASTING.test(own.refusals.get(server) ?? "")) own.refusals.set(server, report.reason);
+        if (!LASTING.test(own.rejections.get(server) ?? "")) own.rejections.set(server, report.reason);
         if (report.type === "aborted" || report.fatal) own.fatal.add(server);
       }
       if (report.type === "accepted") own.accepted.add(server);
       if (report.type !== "received") return;
       own.received.add(server);
       own.isDirect ||= !report.forwarded;
-      if (!LASTING.test(own.refusals.get(server) ?? "")) own.refusals.delete(server);
+      if (!LASTING.test(own.rejections.get(server) ?? "")) own.rejections.delete(server);
     },
   };
 }

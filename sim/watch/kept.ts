@@ -20,25 +20,25 @@ import { MILLISECOND, SECOND } from "../world/timeline.ts";
 import { type Has, OF_DISK, signersOf, type Watched, type Watcher } from "./watcher.ts";
 
 /**
- * A retained version. Its `record` is `asked` while it may or may not be on disk, and `dropped` while it is being
+ * A retained version. Its `record` is `pendingRequests` while it may or may not be on disk, and `dropped` while it is being
  * deleted.
  */
 type Kept = Signed & {
   readonly path: VPath;
-  readonly isTakenBack: boolean;
+  readonly isRolledBack: boolean;
   record: "asked" | "written" | "dropped";
 };
 
 type Server = {
   /** The retained versions, by stage name. */
-  readonly kept: Map<string, Kept>;
+  readonly retained: Map<string, Kept>;
   /** This process's pending disk requests that change the retained versions. */
-  readonly asked: Map<number, DiskRequest>;
+  readonly pendingRequests: Map<number, DiskRequest>;
   /** By stage name: the time at which this process committed an image, replacing the previous tree. */
   readonly replaced: Map<string, { readonly path: string; readonly at: number }>;
   /** The number of versions to retain per path, and (in `before`) its value before the last reload. */
-  most: number;
-  before: { readonly most: number; readonly until: number };
+  limit: number;
+  before: { readonly limit: number; readonly until: number };
   /** The images whose downloads ended in this step, or null if this step completes recovery. */
   ended: string[] | null;
 };
@@ -49,7 +49,7 @@ const LOWERED = 55 * SECOND;
 const OLD_TREES_MAX = 8;
 
 export function watchKept(cluster: Watched, has: Has): Watcher {
-  const { script, world, nodes, sites } = cluster;
+  const { script, world, nodes, checkedServers: sites } = cluster;
   const servers = new Map<string, Server>();
   const graceMs = script.cluster.limits?.oldTreeGraceMs ?? DEFAULT_LIMITS.oldTreeGraceMs;
   // The server's clock may run fast, and it counts whole milliseconds, so a timer can fire up to one millisecond early.
@@ -64,24 +64,24 @@ export function watchKept(cluster: Watched, has: Has): Watcher {
     return isAwaited && imageAt(cluster, name, path) === image && !has(name, ...OF_DISK);
   }
 
-  function judgeIndex({ name }: Host, { kept }: Server, image: string): void {
+  function judgeIndex({ name }: Host, { retained: kept }: Server, image: string): void {
     const needing = [...kept.values()].find((each) => each.image === image && each.record === "written");
     if (needing !== undefined && !isCleaned && !has(name, "reload", "fail"))
       throw new Violation("index_lost", `${name} deleted the index of a retained version of ${needing.path}`);
   }
 
   function judgeDrop({ name }: Host, server: Server, kept: Kept): void {
-    const { ended, most, before } = server;
-    if (kept.isTakenBack || isCleaned || ended === null || ended.includes(kept.image)) return;
+    const { ended, limit: most, before } = server;
+    if (kept.isRolledBack || isCleaned || ended === null || ended.includes(kept.image)) return;
     if (has(name, "space", "full") || nodes.get(name)?.clean !== null) return;
-    const newer = [...server.kept.values()].filter(
+    const newer = [...server.retained.values()].filter(
       (each) =>
-        each.path === kept.path && each.record !== "dropped" && !each.isTakenBack && isLess(kept, each),
+        each.path === kept.path && each.record !== "dropped" && !each.isRolledBack && isLess(kept, each),
     );
     const isSoon = ended.length === 0 && world.timeline.now() < before.until;
     // A version under canary test must not evict a retained version, because it may be rolled back.
     const tried = most > 0 && ended.some((image) => isTriedAt(name, kept.path, image)) ? 1 : 0;
-    const least = isSoon ? Math.max(most, before.most) : most + tried;
+    const least = isSoon ? Math.max(most, before.limit) : most + tried;
     if (newer.length < least)
       throw new Violation(
         "version_lost",
@@ -104,8 +104,8 @@ export function watchKept(cluster: Watched, has: Has): Watcher {
     const { kind } = request;
     if (kind === "commit" && isDone)
       server.replaced.set(request.stage, { path: request.place.path, at: world.timeline.now() });
-    if (kind === "forget_version" && isDone) server.kept.delete(request.stage);
-    const kept = kind === "keep_version" ? server.kept.get(request.stage) : undefined;
+    if (kind === "forget_version" && isDone) server.retained.delete(request.stage);
+    const kept = kind === "keep_version" ? server.retained.get(request.stage) : undefined;
     if (isDone && kept?.record === "asked") kept.record = "written";
   }
 
@@ -113,7 +113,7 @@ export function watchKept(cluster: Watched, has: Has): Watcher {
   function missingAt({ name, disk }: Host): Kept | undefined {
     const site = sites.get(name);
     if (site === undefined) return undefined;
-    return [...(servers.get(name)?.kept ?? [])].find(([stage, { path, record, isTakenBack }]) => {
+    return [...(servers.get(name)?.retained ?? [])].find(([stage, { path, record, isRolledBack: isTakenBack }]) => {
       if (record !== "written" || isTakenBack) return false;
       const { key, root } = siteAt(site, path);
       const folder = byteStringOfText(path.slice(key.length + 2, path.lastIndexOf("/") + 1));
@@ -124,12 +124,12 @@ export function watchKept(cluster: Watched, has: Has): Watcher {
 
   return {
     started({ name }) {
-      const kept = servers.get(name)?.kept ?? new Map<string, Kept>();
+      const kept = servers.get(name)?.retained ?? new Map<string, Kept>();
       for (const each of kept.values()) if (each.record === "dropped") each.record = "asked";
       const most = nodes.get(name)?.settings?.everywhere.keepVersions ?? 0;
-      const before = { most, until: 0 };
+      const before = { limit: most, until: 0 };
       if (nodes.has(name) && !has(name, "swap", "remove", "lose"))
-        servers.set(name, { kept, asked: new Map(), replaced: new Map(), most, before, ended: [] });
+        servers.set(name, { retained: kept, pendingRequests: new Map(), replaced: new Map(), limit: most, before, ended: [] });
     },
     said({ name }, { mark, image }) {
       const server = servers.get(name);
@@ -141,12 +141,12 @@ export function watchKept(cluster: Watched, has: Has): Watcher {
       const server = servers.get(host.name);
       if (server === undefined) return;
       if (event.kind === "config_changed" && event.settings !== undefined) {
-        server.before = { most: server.most, until: world.timeline.now() + LOWERED };
-        server.most = event.settings.everywhere.keepVersions;
+        server.before = { limit: server.limit, until: world.timeline.now() + LOWERED };
+        server.limit = event.settings.everywhere.keepVersions;
       }
-      const request = event.kind === "disk_done" ? server.asked.get(event.op) : undefined;
+      const request = event.kind === "disk_done" ? server.pendingRequests.get(event.op) : undefined;
       if (event.kind === "disk_done" && request !== undefined) {
-        server.asked.delete(event.op);
+        server.pendingRequests.delete(event.op);
         answered(server, request, event.result.ok);
       }
       const dropped: Kept[] = [];
@@ -157,23 +157,23 @@ export function watchKept(cluster: Watched, has: Has): Watcher {
         if (next.kind === "delete_old") judgeDeletion(host, server, next.stage);
         if (next.kind !== "commit" && next.kind !== "keep_version" && next.kind !== "forget_version")
           continue;
-        server.asked.set(op, next);
+        server.pendingRequests.set(op, next);
         const version = next.kind === "keep_version" ? versionOf(next.state) : null;
         if (next.kind === "keep_version" && version !== null)
-          server.kept.set(next.stage, {
+          server.retained.set(next.stage, {
             ...version,
             path: next.place.path,
-            isTakenBack: next.isTakenBack,
+            isRolledBack: next.isTakenBack,
             record: "asked",
           });
-        const kept = next.kind === "forget_version" ? server.kept.get(next.stage) : undefined;
+        const kept = next.kind === "forget_version" ? server.retained.get(next.stage) : undefined;
         if (kept?.record === "written") dropped.push(kept);
         if (kept !== undefined) kept.record = "dropped";
       }
       for (const kept of dropped) judgeDrop(host, server, kept);
       if (server.ended?.length !== 0) server.ended = [];
     },
-    looked(host) {
+    polled(host) {
       const lost = isCleaned ? undefined : missingAt(host);
       if (lost !== undefined)
         throw new Violation(

@@ -82,6 +82,6 @@ export function watchLostTime(cluster: Watched): Watcher {
       judge(name);
       running.delete(name);
     },
-    looked: ({ name }) => judge(name),
+    polled: ({ name }) => judge(name),
   };
 }

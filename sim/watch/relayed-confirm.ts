@@ -34,7 +34,7 @@ export function watchRelayedConfirm(cluster: Watched): Watcher {
   }
 
   return {
-    looked() {
+    polled() {
       const servers = [...nodes.keys()];
       for (const { name, upload } of clients.values()) {
         const isConfirmable =

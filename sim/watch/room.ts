@@ -23,16 +23,16 @@ type Download = {
   /** The inodes that existed when the download started. */
   readonly inodes: ReadonlySet<number>;
   /** Sequence number of the last free space measurement before the download started. */
-  readonly look: number;
+  readonly measurement: number;
   /** Maximum and minimum free bytes beyond the reserve since the download started. */
-  most: number;
-  least: number;
+  freeMax: number;
+  freeMin: number;
 };
 
 type Disk = {
   looks: number;
   /** Free bytes beyond the reserve. It is negative if the image disk or the database disk is below its reserve. */
-  spare: number;
+  freeBytes: number;
   /** Free bytes beyond the reserve on the image disk alone. */
   images: number;
   /** Bytes written by the downloads that started and finished since the last measurement. */
@@ -40,7 +40,7 @@ type Disk = {
   /** Inodes already charged to a download. Another download may link them at no cost. */
   readonly charged: Set<number>;
   /** By path: space that downloads may have reserved, and that the last measurement does not reflect. */
-  readonly wanted: Map<string, number>;
+  readonly reserved: Map<string, number>;
   readonly downloads: Map<string, Download>;
 };
 
@@ -67,9 +67,9 @@ export function watchRoom(cluster: Watched, has: Has): Watcher {
   const roomFor = (content: Content): number => contentBytes(content) + content.size * PAGE_BYTES;
 
   function judgeRefusal(name: string, disk: Disk, path: string, image: string): void {
-    const others = [...disk.wanted].reduce((sum, [at, bytes]) => sum + (at === path ? 0 : bytes), 0);
-    const own = Math.max(disk.wanted.get(path) ?? 0, roomFor(contentAt(cluster, path, image)));
-    const least = Math.min(disk.spare, disk.downloads.get(path)?.least ?? Infinity);
+    const others = [...disk.reserved].reduce((sum, [at, bytes]) => sum + (at === path ? 0 : bytes), 0);
+    const own = Math.max(disk.reserved.get(path) ?? 0, roomFor(contentAt(cluster, path, image)));
+    const least = Math.min(disk.freeBytes, disk.downloads.get(path)?.freeMin ?? Infinity);
     if (own + others <= least && !has(name, ...OF_DISK))
       throw new Violation(
         "wrongly_refused",
@@ -77,7 +77,7 @@ export function watchRoom(cluster: Watched, has: Has): Watcher {
       );
   }
 
-  function judgeDone(name: string, disk: Disk, { isExempt, look, most }: Download, bytes: number): void {
+  function judgeDone(name: string, disk: Disk, { isExempt, measurement: look, freeMax: most }: Download, bytes: number): void {
     if (isExempt) return;
     if (look === disk.looks) disk.written += bytes;
     const used = look === disk.looks ? disk.written : bytes;
@@ -92,11 +92,11 @@ export function watchRoom(cluster: Watched, has: Has): Watcher {
     started({ name }) {
       disks.set(name, {
         looks: 0,
-        spare: Infinity,
+        freeBytes: Infinity,
         images: Infinity,
         written: 0,
         charged: new Set(),
-        wanted: new Map(),
+        reserved: new Map(),
         downloads: new Map(),
       });
     },
@@ -107,11 +107,11 @@ export function watchRoom(cluster: Watched, has: Has): Watcher {
         root === null && freeBytes >= RESERVE_BYTES ? Infinity : freeBytes - RESERVE_BYTES,
       );
       const images = (event.places.find(({ root }) => root !== null)?.freeBytes ?? Infinity) - RESERVE_BYTES;
-      Object.assign(disk, { looks: disk.looks + 1, spare: Math.min(...spares), images, written: 0 });
-      for (const path of disk.wanted.keys()) if (!disk.downloads.has(path)) disk.wanted.delete(path);
+      Object.assign(disk, { looks: disk.looks + 1, freeBytes: Math.min(...spares), images, written: 0 });
+      for (const path of disk.reserved.keys()) if (!disk.downloads.has(path)) disk.reserved.delete(path);
       for (const download of disk.downloads.values()) {
-        download.most = Math.max(download.most, images);
-        download.least = Math.min(download.least, disk.spare);
+        download.freeMax = Math.max(download.freeMax, images);
+        download.freeMin = Math.min(download.freeMin, disk.freeBytes);
       }
     },
     said(host, { mark, path, image, reason }) {
@@ -127,11 +127,11 @@ export function watchRoom(cluster: Watched, has: Has): Watcher {
         disk.downloads.set(path, {
           isExempt,
           inodes,
-          look: disk.looks,
-          most: disk.images,
-          least: disk.spare,
+          measurement: disk.looks,
+          freeMax: disk.images,
+          freeMin: disk.freeBytes,
         });
-        disk.wanted.set(path, (disk.wanted.get(path) ?? 0) + roomFor(content));
+        disk.reserved.set(path, (disk.reserved.get(path) ?? 0) + roomFor(content));
       }
       if (reason === "no_space") judgeRefusal(name, disk, path, image);
       const download = disk.downloads.get(path);

@@ -25,7 +25,7 @@ type Told = {
   isLocked: boolean;
   /** Connections from users, and the read requests that they have sent since the directory was locked. */
   readonly users: Set<number>;
-  readonly asked: Set<string>;
+  readonly readRequests: Set<string>;
 };
 
 /** Tolerance for key expiry, because a server compares it with the time of its last gossip round. */
@@ -111,7 +111,7 @@ export function watchRules(cluster: Watched, has: Has): Watcher {
   /** Checks that a server whose directory is locked responds to users' read requests only with errors. */
   function judgeReading(
     { name }: Host,
-    { users, asked }: Told,
+    { users, readRequests: asked }: Told,
     event: Event,
     effects: readonly Effect[],
   ): void {
@@ -137,7 +137,7 @@ export function watchRules(cluster: Watched, has: Has): Watcher {
       if (event.kind === "config_changed") {
         own.root = event.directories.find(({ key }) => key === KEY)?.root;
         own.isLocked = event.settings?.enforceDownloadKeys.includes(KEY) ?? own.isLocked;
-        if (!own.isLocked) own.asked.clear();
+        if (!own.isLocked) own.readRequests.clear();
       }
       // Skip a starting server, which finishes recovery with the directories that it started with.
       if (host.station.state !== "up") return;
@@ -148,7 +148,7 @@ export function watchRules(cluster: Watched, has: Has): Watcher {
     started({ name }) {
       const { directories = [], settings } = nodes.get(name) ?? {};
       const isLocked = settings?.enforceDownloadKeys.includes(KEY) === true;
-      told.set(name, { root: directories[0]?.root, isLocked, users: new Set(), asked: new Set() });
+      told.set(name, { root: directories[0]?.root, isLocked, users: new Set(), readRequests: new Set() });
       if (!clients.has(name)) return;
       const wallOf = (server: string): number => world.host(server)?.clock.now().wall ?? 0;
       begun.set(

@@ -75,7 +75,7 @@ export function createWatch(cluster: Watched, speaks: boolean): Watch {
     if (event.kind !== "wake" || now - (lookedAt.get(host.name) ?? 0) < 0.9 * SECOND) return;
     lookedAt.set(host.name, now);
     const state = stateOf(host);
-    if (state !== null) for (const watcher of watchers) watcher.looked?.(host, state);
+    if (state !== null) for (const watcher of watchers) watcher.polled?.(host, state);
   }
 
   function wrongAt(hosts: readonly Host[], when: "healed" | "rests"): Error | undefined {
@@ -109,5 +109,5 @@ export function createWatch(cluster: Watched, speaks: boolean): Watch {
 /** Returns the server's state, or null unless it has finished recovery and is not stopping. */
 function stateOf(host: Host): NodeState | null {
   const state: Partial<NodeState> | null = host.inspect();
-  return state?.life?.phase === "running" ? (state as NodeState) : null;
+  return state?.runtime?.phase === "running" ? (state as NodeState) : null;
 }

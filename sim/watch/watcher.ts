@@ -34,7 +34,7 @@ export type Watcher = Partial<{
   /** Called for each trace event that a server logs, before `stepped` is called for the same step. */
   said(host: Host, said: Said): void;
   /** Called about once a second for each server that has finished recovery. */
-  looked(host: Host, state: NodeState): void;
+  polled(host: Host, state: NodeState): void;
   /** Called for each report that a client makes to its user. */
   reported(client: ClientSpec, report: Report): void;
   /**
@@ -61,7 +61,7 @@ export type Watched = {
   readonly world: World;
   readonly oracle: Oracle;
   readonly nodes: ReadonlyMap<string, NodeSpec>;
-  readonly sites: ReadonlyMap<string, Site>;
+  readonly checkedServers: ReadonlyMap<string, Site>;
   readonly clients: ReadonlyMap<string, ClientSpec>;
   readonly hostile: ReadonlySet<string>;
   readonly signedBy: (client: string) => Signed | null;
@@ -121,7 +121,7 @@ export function entryAt(
 ): Record<"committed" | "promised", string | null> {
   const at = path.lastIndexOf("/");
   const entry = state?.catalog?.bases.get(path.slice(0, at) as VPath)?.entries.get(path.slice(at + 1));
-  return { committed: entry?.committed?.image ?? null, promised: entry?.promised?.image ?? null };
+  return { committed: entry?.committed?.image ?? null, promised: entry?.pending?.image ?? null };
 }
 
 /** Returns the clients that have signed this image for the path. */
@@ -136,7 +136,7 @@ export function signersOf(
 }
 
 export function contentAt({ oracle }: Watched, path: string, image: string | null): Content {
-  return (image === null ? null : oracle.readings.contentOf(path, image)) ?? new Map();
+  return (image === null ? null : oracle.clientReads.contentOf(path, image)) ?? new Map();
 }
 
 /** Returns true if the script makes the `after` hook always fail for this image. */
@@ -148,6 +148,6 @@ export function failsAfter(cluster: Watched, path: string, image: string | null)
 
 /** Reads and parses a server's status endpoint. Returns null if the server does not serve it. */
 export function pageAt(host: Host, path: string): unknown {
-  const body = host.station.ear.page(path);
+  const body = host.station.handler.page(path);
   return body === null ? null : JSON.parse(utf8Decode(body) ?? "null");
 }

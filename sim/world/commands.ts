@@ -17,7 +17,7 @@ export type Surroundings = {
   /** Schedules a callback, which is dropped if the process exits first. */
   readonly after: (micros: number, run: () => void) => void;
   /** Runs a callback as soon as the process can handle events, which it cannot while it is paused. */
-  readonly tell: (run: () => void) => void;
+  readonly whenRunning: (run: () => void) => void;
   /** Called when a command starts or ends. */
   readonly changed: () => void;
 };
@@ -26,7 +26,7 @@ export type Commands = HookRunner & { count(): number };
 
 const ENDED_MICROS = 2_000; // time that a cancelled command takes to exit
 
-export function createCommands({ commandOf, draw, after, tell, changed }: Surroundings): Commands {
+export function createCommands({ commandOf, draw, after, whenRunning: tell, changed }: Surroundings): Commands {
   const running = new Map<OpId, (end: HookEnd) => void>();
 
   function remove(op: OpId): boolean {

@@ -265,7 +265,7 @@ export function createHost(spec: HostSpec, around: Surroundings): Host {
           if (mine === lives) run();
         });
       },
-      tell: whenRunning,
+      whenRunning,
       changed: () => observer.changed?.(host),
     });
   }
@@ -447,7 +447,7 @@ export function createHost(spec: HostSpec, around: Surroundings): Host {
         draws,
         disk,
         programOf: process.programOf,
-        isOwn: process.hasOwnDisk === true,
+        isUserProtocol: process.hasOwnDisk === true,
         performed: (call, request, op) => observer.performed?.(host, call, request, op),
         stallOf,
         changed: () => observer.changed?.(host),

@@ -87,7 +87,7 @@ type Place = {
   readonly owner: Table;
   readonly name: string;
   readonly real: unknown;
-  readonly jailed: unknown;
+  readonly stub: unknown;
 };
 
 let places: readonly Place[] | null = null;
@@ -100,7 +100,7 @@ export function withoutChance<T>(run: () => T): T {
   if (inside) return run();
   places ??= findPlaces();
   inside = true;
-  for (const { owner, name, jailed } of places) owner[name] = jailed;
+  for (const { owner, name, stub: jailed } of places) owner[name] = jailed;
   bindImports();
   try {
     return run();
@@ -126,7 +126,7 @@ function findPlaces(): readonly Place[] {
     const table = owner as Table;
     const real = table[name];
     if (typeof real !== "function" || !isWritable(owner, name)) return;
-    found.push({ owner: table, name, real, jailed: jailed ?? jailedFunction(shown) });
+    found.push({ owner: table, name, real, stub: jailed ?? jailedFunction(shown) });
   };
   for (const name of GLOBALS) add(globals, name, name);
   for (const [owner, names] of MEMBERS)

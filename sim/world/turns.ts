@@ -9,7 +9,7 @@ import type { Timeline } from "./timeline.ts";
 
 export type Turns = {
   /** Returns the time at which input that arrives at `time` is handled. */
-  takenAt(time: number): number;
+  handledAt(time: number): number;
   /** Schedules the handling of input that arrives at `time`. */
   at(time: number, run: () => void): void;
   /** Calls `Timeline.proceed` for a thread of this host, which may run ahead by up to one tick. */
@@ -39,7 +39,7 @@ export function createTurns(timeline: Timeline, length: number): Turns {
   }
 
   return {
-    takenAt,
+    handledAt: takenAt,
     at(time, run) {
       const due = takenAt(time);
       const each = { run, cause: timeline.cause() };
@@ -57,7 +57,7 @@ export function createTurns(timeline: Timeline, length: number): Turns {
 
 function atOnce(timeline: Timeline): Turns {
   return {
-    takenAt: (time) => time,
+    handledAt: (time) => time,
     at: (time, run) => timeline.at(time, run),
     proceed: (time) => timeline.proceed(time, 0),
   };

@@ -24,9 +24,9 @@ async function open(host: string, strangers: string) {
     socket.on("data", (bytes) => socket.end(`heard ${bytes.toString()}`));
   });
   const admission: Admission = {
-    enter(address) {
+    acquire(address) {
       entered.push(address);
-      return address === strangers ? null : { idle() {}, busy() {}, leave: () => void (left += 1) };
+      return address === strangers ? null : { markIdle() {}, markBusy() {}, release: () => void (left += 1) };
     },
   };
   const welcomed: Socket[] = [];
@@ -36,17 +36,17 @@ async function open(host: string, strangers: string) {
   ends.push(() => server.close());
   const { port } = server.address() as AddressInfo;
   /** Connects `count` clients. Each client sends its index at once and records the response until the socket closes. */
-  function come(from: string, count: number): { heard: string; ended: boolean }[] {
+  function come(from: string, count: number): { received: string; ended: boolean }[] {
     return Array.from({ length: count }, (_, at) => {
-      const own = { heard: "", ended: false };
+      const own = { received: "", ended: false };
       const socket = connect({ port, host, localAddress: from }, () => socket.write(`${at}`));
-      socket.on("data", (bytes) => (own.heard += bytes.toString()));
+      socket.on("data", (bytes) => (own.received += bytes.toString()));
       socket.on("error", () => {});
       socket.on("close", () => (own.ended = true));
       return own;
     });
   }
-  return { entered, greeted, welcomed, come, left: () => left };
+  return { entered, connected: greeted, admitted: welcomed, connectClients: come, releasedCount: () => left };
 }
 
 /** Blocks the event loop, so that new connections pile up in the listen backlog. */
@@ -56,7 +56,7 @@ function work(ms: number): void {
 }
 
 test("accepts a client queued behind 300 rejected connections in fewer than 100 event-loop iterations", async () => {
-  const { entered, greeted, come } = await open("127.0.0.1", "127.0.0.66");
+  const { entered, connected: greeted, connectClients: come } = await open("127.0.0.1", "127.0.0.66");
   const strangers = come("127.0.0.66", 300);
   const [honest] = come("127.0.0.7", 1);
   work(100);
@@ -66,18 +66,18 @@ test("accepts a client queued behind 300 rejected connections in fewer than 100 
   expect(turns).toBeLessThan(100);
   expect(entered.filter((each) => each === "127.0.0.66").length).toBe(300);
   await until(() => honest?.ended === true && strangers.every(({ ended }) => ended));
-  expect(honest?.heard).toBe("heard 0");
-  expect(strangers.every(({ heard }) => heard === "")).toBe(true);
+  expect(honest?.received).toBe("heard 0");
+  expect(strangers.every(({ received: heard }) => heard === "")).toBe(true);
 });
 
 test.each(["127.0.0.1", "::1"])(
   "accepts, counts and serves 100 clients that connect to %s simultaneously",
   async (host) => {
-    const { entered, welcomed, greeted, come, left } = await open(host, "no address");
+    const { entered, admitted: welcomed, connected: greeted, connectClients: come, releasedCount: left } = await open(host, "no address");
     const guests = come(host, 100);
     work(50);
     await until(() => guests.every(({ ended }) => ended) && left() === 100);
-    expect(guests.map(({ heard }) => heard)).toEqual(guests.map((_, at) => `heard ${at}`));
+    expect(guests.map(({ received: heard }) => heard)).toEqual(guests.map((_, at) => `heard ${at}`));
     expect(entered).toEqual(guests.map(() => host));
     expect(greeted).toEqual(welcomed);
     expect(new Set(greeted).size).toBe(100);

@@ -22,7 +22,7 @@ test("limits unlisted hosts per address and in total, and still accepts peers", 
     isPeer: (host) => host.startsWith("10.0.0."),
   });
   const enter = (host: string, count: number) =>
-    Array.from({ length: count }, () => admission.enter(host)).filter((guest) => guest !== null);
+    Array.from({ length: count }, () => admission.acquire(host)).filter((guest) => guest !== null);
   expect(enter("192.0.2.1", 20).length).toBe(10);
   expect([2, 3, 4].map((at) => enter(`192.0.2.${at}`, 10).length)).toEqual([10, 10, 10]);
   expect(enter("192.0.2.5", 1)).toEqual([]);
@@ -37,12 +37,12 @@ test("frees the slot of a closed connection even if the peer list has changed si
     perAddressMax: 8,
     isPeer: (host) => peers.has(host),
   });
-  const guests = Array.from({ length: 16 }, () => admission.enter("10.0.0.1"));
+  const guests = Array.from({ length: 16 }, () => admission.acquire("10.0.0.1"));
   expect(guests.includes(null)).toBe(false);
   peers.clear();
-  expect(admission.enter("192.0.2.1")).toBe(null); // the 16 open connections now count as unlisted
-  for (const guest of guests) guest?.leave();
-  expect(admission.enter("192.0.2.1")).not.toBe(null);
+  expect(admission.acquire("192.0.2.1")).toBe(null); // the 16 open connections now count as unlisted
+  for (const guest of guests) guest?.release();
+  expect(admission.acquire("192.0.2.1")).not.toBe(null);
 });
 
 const DISPLACEABLE_MS = 600;
@@ -52,9 +52,9 @@ test("evicts the oldest idle connection of the same address, or else of the addr
   const admission = createAdmission({ connectionsMax: 9, perAddressMax: 5, isPeer: undefined });
   const gone: string[] = [];
   function enter(host: string, name: string, isBusy = false): boolean {
-    const guest = admission.enter(host);
-    guest?.idle(() => gone.push(name));
-    if (isBusy) guest?.busy();
+    const guest = admission.acquire(host);
+    guest?.markIdle(() => gone.push(name));
+    if (isBusy) guest?.markBusy();
     return guest !== null;
   }
   enter("192.0.2.1", "busy", true);
@@ -70,22 +70,22 @@ test("evicts the oldest idle connection of the same address, or else of the addr
 
 test("rejects every connection when the limit is zero", () => {
   const admission = createAdmission({ connectionsMax: 0, perAddressMax: 1, isPeer: undefined });
-  expect(admission.enter("192.0.2.1")).toBe(null);
+  expect(admission.acquire("192.0.2.1")).toBe(null);
 });
 
 test("releases a closed or evicted connection only once, and ignores later calls on it", async () => {
   const admission = createAdmission({ connectionsMax: 2, perAddressMax: 2, isPeer: undefined });
-  const first = admission.enter("192.0.2.1");
-  first?.idle(() => first.leave());
-  admission.enter("192.0.2.1")?.busy();
+  const first = admission.acquire("192.0.2.1");
+  first?.markIdle(() => first.release());
+  admission.acquire("192.0.2.1")?.markBusy();
   await later();
-  expect(admission.enter("192.0.2.1")).not.toBe(null);
-  first?.leave();
-  first?.idle(() => {
+  expect(admission.acquire("192.0.2.1")).not.toBe(null);
+  first?.release();
+  first?.markIdle(() => {
     throw new Error("it is not here");
   });
   await later();
-  expect(admission.enter("192.0.2.1")).toBe(null);
+  expect(admission.acquire("192.0.2.1")).toBe(null);
 });
 
 test.each([

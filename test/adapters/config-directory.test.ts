@@ -29,7 +29,7 @@ test("uses the defaults of 0.6.12, and computes the config hash of the test vect
     ok: true,
     keyNames: [],
     locate: expect.any(Function),
-    doubts: [],
+    warnings: [],
     directory: {
       key: "a",
       root: "/srv/a",
@@ -268,7 +268,7 @@ test.each([
   ],
 ])("accepts with a warning a mistake that 0.6.12 tolerates: %s", (_, more, told) => {
   const parsed = parse(`${GOOD}${more}`);
-  expect(parsed.ok && parsed.doubts.map(printProblem)).toEqual([told]);
+  expect(parsed.ok && parsed.warnings.map(printProblem)).toEqual([told]);
 });
 
 test("merges options from other mappings with <<, and lets explicit options override them", () => {

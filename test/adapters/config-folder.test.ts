@@ -65,18 +65,18 @@ test("loads the sorted base directories, the keys and the peers, and ignores bac
   const result = readFolder(folder, join(base, "db"));
   expect(result).toMatchObject({ ok: true, warnings: [] });
   if (!result.ok) return;
-  expect(result.folder.directories.map(({ key, root }) => [key, root])).toEqual([
+  expect(result.config.directories.map(({ key, root }) => [key, root])).toEqual([
     ["a", "/srv/a"],
     ["a b", "/srv/ab"],
     ["b", "/srv/b"],
   ]);
-  expect(result.folder.keys).toEqual({
+  expect(result.config.keys).toEqual({
     master: [],
     named: new Map([["ci", [HEX_1]]]),
     ending: [],
     comments: new Map([[HEX_1, "one"]]),
   });
-  expect(result.folder.peers).toEqual([{ text: "10.0.0.1", host: "10.0.0.1", port: null }]);
+  expect(result.config.peers).toEqual([{ text: "10.0.0.1", host: "10.0.0.1", port: null }]);
 });
 
 test("warns when enforced download keys refer to a missing base directory or key", () => {
@@ -94,7 +94,7 @@ test("warns when enforced download keys refer to a missing base directory or key
   ]);
   const result = readFolder(folder, join(base, "db"));
   expect(result).toMatchObject({
-    folder: {
+    config: {
       directories: [{ downloadKeys: ["ci", "gone"] }],
       settings: { enforceDownloadKeys: ["a", "b"] },
     },
@@ -112,9 +112,9 @@ test("loads retired keys under the same names as active keys, and requires an ex
     "retired-keys/gone.key": dated,
   });
   const result = readFolder(folder, join(base, "db"));
-  expect(result).toMatchObject({ ok: true, doubts: [] });
+  expect(result).toMatchObject({ ok: true, toleratedProblems: [] });
   if (!result.ok) return;
-  expect(result.folder.keys.ending).toEqual([
+  expect(result.config.keys.ending).toEqual([
     { key: HEX_1, until, name: "ci", uploads: true },
     { key: HEX_1, until, name: "gone", uploads: false },
     { key: HEX_1, until, name: null, uploads: false },

@@ -45,7 +45,7 @@ test("the disk space poll flags the frozen volume", async () => {
   const root = base as RootName;
   const freeze = { isFrozen: (_: string, folder: string) => folder === root };
   const places = await new Promise<readonly Space[]>((found) => {
-    const watch = createSpaceWatch({ db: tmpdir() as RootName, roots: () => [root], freeze, found });
+    const watch = createSpaceWatch({ db: tmpdir() as RootName, roots: () => [root], freeze, onMeasured: found });
     onTestFinished(() => watch.close());
   });
   expect(places.map(({ isFrozen }) => isFrozen)).toEqual([undefined, true]);

@@ -20,7 +20,7 @@ test("frees a large buffer that a running storage routine no longer references",
   garbage.track(held);
   const [text] = garbage.track(new ArrayBuffer(16 * MIB));
   await turn();
-  garbage.paused();
+  garbage.onYield();
   expect(text?.buffer.deref()).toBeUndefined();
   expect(held.byteLength).toBe(16 * MIB);
 });
@@ -31,11 +31,11 @@ test("frees objects parsed from a large buffer once the thread is idle", async (
   const made = new WeakRef(parsed);
   garbage.track(new ArrayBuffer(32 * MIB));
   await turn();
-  garbage.paused();
+  garbage.onYield();
   expect(made.deref()).toBe(parsed);
   parsed = null;
   await turn();
-  garbage.atRest();
+  garbage.onIdle();
   expect(made.deref()).toBeUndefined();
 });
 
@@ -46,7 +46,7 @@ test("frees the buffers of a finished storage routine immediately, without a gar
   const elsewhere = structuredClone(moved, { transfer: [moved] });
   const weak = await witness();
   garbage.free(tracked);
-  garbage.atRest();
+  garbage.onIdle();
   expect([text.byteLength, elsewhere.byteLength]).toEqual([0, 32 * MIB]);
   expect(weak.deref()).toBeDefined();
 });
@@ -55,8 +55,8 @@ test("counts an index shared by many requests once, and collects garbage shortly
   const garbage = createGarbage(20);
   const weak = await witness();
   for (let request = 0; request < 10; request++) {
-    garbage.shared("an image", 8 * MIB);
-    garbage.atRest();
+    garbage.trackShared("an image", 8 * MIB);
+    garbage.onIdle();
   }
   const isGone = (): boolean => weak.deref() === undefined;
   expect(isGone()).toBe(false);

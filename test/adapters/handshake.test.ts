@@ -34,7 +34,7 @@ async function openSide(features: Features) {
     () => links.closeAll(),
     () => new Promise((done) => server.close(done)),
   );
-  return { links, notes, port: (server.address() as AddressInfo).port };
+  return { links, events: notes, port: (server.address() as AddressInfo).port };
 }
 
 const DIALLED = [
@@ -101,12 +101,12 @@ test.each([
 test("reports the remote side's features on both ends of a connection", async () => {
   const [one, two, plain] = [await openSide(FEATURES), await openSide(FEATURES), await openSide([])];
   one.links.dial(1 as ConnId, `${HOST}:${two.port}` as Address);
-  await until(() => one.notes.length === 1 && two.notes.length === 1);
+  await until(() => one.events.length === 1 && two.events.length === 1);
   plain.links.dial(1 as ConnId, `${HOST}:${two.port}` as Address);
-  await until(() => plain.notes.length === 1 && two.notes.length === 2);
+  await until(() => plain.events.length === 1 && two.events.length === 2);
   one.links.dial(3 as ConnId, `${HOST}:${plain.port}` as Address);
-  await until(() => one.notes.length === 2 && plain.notes.length === 2);
-  expect(two.notes).toEqual([`accepted: ${ALL}`, "accepted: no header"]);
-  expect(one.notes).toEqual([`dialled: ${ALL}`, "dialled: no header"]);
-  expect(plain.notes).toEqual(["dialled: no header", `accepted: ${ALL}`]);
+  await until(() => one.events.length === 2 && plain.events.length === 2);
+  expect(two.events).toEqual([`accepted: ${ALL}`, "accepted: no header"]);
+  expect(one.events).toEqual([`dialled: ${ALL}`, "dialled: no header"]);
+  expect(plain.events).toEqual(["dialled: no header", `accepted: ${ALL}`]);
 });

@@ -15,23 +15,23 @@ function open(lookMs = 0) {
   const notes: string[] = [];
   const deaf = new Set<Talker>();
   const inbox = createInbox<Talker>({
-    look({ name }, text) {
+    process({ name }, text) {
       notes.push(`${name} ${text.length > 9 ? text.length : String(text)}`);
       const end = performance.now() + lookMs;
       while (performance.now() < end);
     },
     isReady: (link) => !deaf.has(link),
-    emptied: ({ name }) => notes.push(`${name} emptied`),
-    overflown(link) {
+    onEmpty: ({ name }) => notes.push(`${name} emptied`),
+    onOverflow(link) {
       notes.push(`${link.name} overflown`);
       inbox.drop(link);
     },
   });
-  return { inbox, notes, deaf };
+  return { inbox, events: notes, blocked: deaf };
 }
 
 test("alternates between a busy and a quiet connection, and preserves the order within each", async () => {
-  const { inbox, notes } = open(3);
+  const { inbox, events: notes } = open(3);
   const [much, little] = [talker("much"), talker("little")];
   for (let at = 0; at < 6; at++) inbox.put(much, message(`${at}`));
   for (let at = 0; at < 2; at++) inbox.put(little, message(`${at}`));
@@ -44,14 +44,14 @@ test("alternates between a busy and a quiet connection, and preserves the order 
 });
 
 test("processes a very large message immediately, because queueing it would use up the buffer limit", () => {
-  const { inbox, notes } = open(3);
+  const { inbox, events: notes } = open(3);
   inbox.put(talker("one"), message("a"));
   inbox.put(talker("other"), message("x".repeat(20_000_000)));
   expect(notes).toEqual(["one a", "other 20000000"]);
 });
 
 test("holds the requests of a client until it reads its responses", async () => {
-  const { inbox, notes, deaf } = open();
+  const { inbox, events: notes, blocked: deaf } = open();
   const [one, other] = [talker("one"), talker("other")];
   deaf.add(one);
   inbox.put(one, message("a"));
@@ -59,13 +59,13 @@ test("holds the requests of a client until it reads its responses", async () => 
   await new Promise((done) => setTimeout(done, 20));
   expect(notes).toEqual(["other b"]);
   deaf.delete(one);
-  inbox.goOn();
+  inbox.resume();
   await until(() => !inbox.has(one));
   expect(notes).toEqual(["other b", "one a", "one emptied"]);
 });
 
 test("delivers queued messages before a remote close, and discards them after a local close", async () => {
-  const { inbox, notes, deaf } = open();
+  const { inbox, events: notes, blocked: deaf } = open();
   const [one, other] = [talker("one"), talker("other")];
   for (const each of [one, other]) {
     deaf.add(each);
@@ -79,7 +79,7 @@ test("delivers queued messages before a remote close, and discards them after a 
 });
 
 test("disconnects only the host with the most queued bytes when the queue overflows", () => {
-  const { inbox, notes, deaf } = open();
+  const { inbox, events: notes, blocked: deaf } = open();
   const large = message("x".repeat(1_000_000));
   const links = Array.from({ length: 20 }, (_, at) => talker(`link ${at}`, "host"));
   const honest = talker("honest");
@@ -94,7 +94,7 @@ test("disconnects only the host with the most queued bytes when the queue overfl
 });
 
 test("applies one total limit on queued bytes, however many hosts send", () => {
-  const { inbox, notes, deaf } = open();
+  const { inbox, events: notes, blocked: deaf } = open();
   const links = Array.from({ length: 200 }, (_, at) => talker(`link ${at}`));
   for (const each of links) {
     deaf.add(each);

@@ -110,7 +110,7 @@ function unlock(text: string, ...answers: readonly string[]): readonly [keys: un
   const found = findPrivateKeys(
     { files: [put("locked", text)], variables: [] },
     {},
-    { inAgent: () => undefined, ask },
+    { findInAgent: () => undefined, promptPassphrase: ask },
   );
   return [found.problems[0]?.replace(home, "") ?? found.keys.map(({ publicKey }) => publicKey), asked];
 }

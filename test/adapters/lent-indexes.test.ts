@@ -36,7 +36,7 @@ test("attaches a cached index only to the disk requests that read the whole inde
     wall: 0 as UnixMs,
   };
   expect(indexes.forRequest(commit)).toEqual([]);
-  indexes.keep({ index, around: "header" });
+  indexes.add({ index, around: "header" });
   expect(indexes.forRequest(commit)[0]?.index).toBe(index);
   expect(indexes.forRequest({ ...commit, image: "2".repeat(64) as ImageId })).toEqual([]);
   const sources = [{ path: place.path, image: IMAGE }];

@@ -36,10 +36,10 @@ beforeEach(() => {
   const read = readFolder(home, db);
   if (!read.ok) throw new Error("the initial configuration must be valid");
   keyring = createKeyring();
-  const sources = { path: home, db, options: read.security, isOpened: false };
+  const sources = { path: home, db, options: read.security, isForcedOpen: false };
   const security = createLiveSecurity({ ...sources, keyring, wall: Date.now });
-  live = createLiveFolder({ path: home, db, start: read.folder, host: "0.0.0.0", security });
-  expect(summary(live.look(log))).toEqual(["keys_changed", "peers n1"]);
+  live = createLiveFolder({ path: home, db, start: read.config, host: "0.0.0.0", security });
+  expect(summary(live.poll(log))).toEqual(["keys_changed", "peers n1"]);
 });
 
 /** Summarises a poll or reload as strings: which settings changed, and which errors were reported. */
@@ -80,11 +80,11 @@ test.each([
     write(wrong, text);
     expect(summary(live.reload(log))).toEqual([expect.stringMatching(says), ...outlasting(wrong)]);
     write("peers.txt", "n3\n");
-    expect(summary(live.look(log))).toEqual([]);
+    expect(summary(live.poll(log))).toEqual([]);
     write(wrong, kept);
     // Keys and peers resume automatically. Changed base directories wait for the next reload.
     const isOther = wrong === "master.key";
-    expect(summary(live.look(log))).toEqual([
+    expect(summary(live.poll(log))).toEqual([
       ...(isOther
         ? [expect.stringMatching(/fixed, but not reloaded yet: send SIGHUP/), "keys: sound"]
         : ["keys_changed", "configuration: sound"]),
@@ -107,7 +107,7 @@ test("`mode: closed` without a cluster key fails the reload, and needs another r
     ),
   ]);
   writeFileSync(join(home, "cluster.key"), printClusterKey(), { mode: 0o600 });
-  expect(summary(live.look(log))).toEqual([
+  expect(summary(live.poll(log))).toEqual([
     "security_changed",
     expect.stringMatching(/^configuration: .*fixed, but not reloaded yet: send SIGHUP/),
   ]);
@@ -123,14 +123,14 @@ test("fixed base directory files take effect only on the next reload, and are re
   write("configs/site.yaml", yaml("none"));
   expect(summary(live.reload(log))).toEqual([expect.stringMatching(/num-levels is "none"/)]);
   write("configs/site.yaml", yaml("half"));
-  expect(summary(live.look(log))).toEqual([expect.stringMatching(/num-levels is "half"/)]);
+  expect(summary(live.poll(log))).toEqual([expect.stringMatching(/num-levels is "half"/)]);
   write("configs/site.yaml", yaml(2));
-  expect(summary(live.look(log))).toEqual([
+  expect(summary(live.poll(log))).toEqual([
     expect.stringMatching(/^configuration: .*configs.*fixed, but not reloaded yet: send SIGHUP/),
   ]);
-  expect(summary(live.look(log))).toEqual([]);
+  expect(summary(live.poll(log))).toEqual([]);
   write("configs/site.yaml", kept);
-  expect(summary(live.look(log))).toEqual(["configuration: sound"]);
+  expect(summary(live.poll(log))).toEqual(["configuration: sound"]);
   write("configs/site.yaml", yaml(2));
   expect(summary(live.reload(log))).toEqual(["config_changed"]);
 });
@@ -139,7 +139,7 @@ test("fixed per-directory settings in server.yaml take effect only on the next r
   write("server.yaml", "directories: {site: {keep-versions: none}}\n");
   expect(summary(live.reload(log))).toEqual([expect.stringMatching(/keep-versions is "none"/)]);
   write("server.yaml", "directories: {site: {keep-versions: 3}}\n");
-  expect(summary(live.look(log))).toEqual([
+  expect(summary(live.poll(log))).toEqual([
     expect.stringMatching(/fixed, but not reloaded yet: send SIGHUP/),
   ]);
   expect(summary(live.reload(log))).toEqual(["config_changed", "configuration: sound"]);
@@ -151,22 +151,22 @@ test("reports peers that are unreachable from the listen address, and still appl
   write("peers.txt", "n2\n::1\n");
   const says =
     /^peers: .*peers\.txt:1:1: --host 0\.0\.0\.0 cannot reach "::1": start the server with --host ::/;
-  expect(summary(live.look(log))).toEqual([expect.stringMatching(says), "peers n2 ::1"]);
-  expect(summary(live.look(log))).toEqual([]);
+  expect(summary(live.poll(log))).toEqual([expect.stringMatching(says), "peers n2 ::1"]);
+  expect(summary(live.poll(log))).toEqual([]);
   write("peers.txt", "n2\n");
-  expect(summary(live.look(log))).toEqual(["peers: sound", "peers n2"]);
+  expect(summary(live.poll(log))).toEqual(["peers: sound", "peers n2"]);
 });
 
 test("while peers.txt has an invalid line, keeps the previous peers, adds new ones, and reports the line", () => {
   write("peers.txt", "n1 # one\nn2\n");
-  expect(summary(live.look(log))).toEqual(["peers n1 n2"]);
+  expect(summary(live.poll(log))).toEqual(["peers n1 n2"]);
   write("peers.txt", "n1\nn 2\nn3,\n");
   const says =
     /^peers: .*peers\.txt:2:1: invalid host "n 2", line skipped, and the previous peers stay active/;
-  expect(summary(live.look(log))).toEqual([expect.stringMatching(says), "peers n1 n3 n2"]);
-  expect(summary(live.look(log))).toEqual([]);
+  expect(summary(live.poll(log))).toEqual([expect.stringMatching(says), "peers n1 n3 n2"]);
+  expect(summary(live.poll(log))).toEqual([]);
   write("peers.txt", "n1\nn3\n");
-  expect(summary(live.look(log))).toEqual(["peers: sound", "peers n1 n3"]);
+  expect(summary(live.poll(log))).toEqual(["peers: sound", "peers n1 n3"]);
 });
 
 test("an unreadable peers.txt fails the whole reload", () => {
@@ -182,7 +182,7 @@ test("an unreadable peers.txt fails the whole reload", () => {
 test("on a poll, an invalid key file blocks only key changes, not peer changes", () => {
   write("master.key", "no key\n");
   write("peers.txt", "n4\n");
-  expect(summary(live.look(log))).toEqual([expect.stringMatching(/^keys: .*master\.key:1:1/), "peers n4"]);
+  expect(summary(live.poll(log))).toEqual([expect.stringMatching(/^keys: .*master\.key:1:1/), "peers n4"]);
 });
 
 describe("key revocation while the configuration has errors", () => {
@@ -195,7 +195,7 @@ describe("key revocation while the configuration has errors", () => {
     for (const folder of ["keys", "retired-keys"]) mkdirSync(join(home, folder));
     write("keys/team.key", ann + bob);
     write("keys/other.key", bob);
-    live.look(log);
+    live.poll(log);
   });
   afterEach(() => {
     for (const name of ["keys", "retired-keys", "server.yaml"]) remove(name);
@@ -220,9 +220,9 @@ describe("key revocation while the configuration has errors", () => {
 
   test.each(TROUBLES)("revokes a key removed from a valid file immediately while %s", (_, bringAbout) => {
     bringAbout();
-    live.look(log);
+    live.poll(log);
     write("keys/team.key", dated(ann) + bob);
-    const ring = ringIn(live.look(log));
+    const ring = ringIn(live.poll(log));
     expect(ring?.named.get("team")).toEqual([hexOf(bob)]);
     expect(ring?.ending).toEqual([
       { key: hexOf(ann), until: Date.UTC(2020, 0), name: "team", uploads: true },
@@ -230,10 +230,10 @@ describe("key revocation while the configuration has errors", () => {
     expect([ring?.master.length, ring?.named.get("other")]).toEqual([1, [hexOf(bob)]]);
     write("keys/team.key", bob);
     write("retired-keys/team.key", dated(ann));
-    expect(ringIn(live.look(log))?.ending).toMatchObject([{ key: hexOf(ann), uploads: false }]);
+    expect(ringIn(live.poll(log))?.ending).toMatchObject([{ key: hexOf(ann), uploads: false }]);
     remove("retired-keys/team.key");
     write("keys/team.key", "");
-    expect(ringIn(live.look(log))).toMatchObject({
+    expect(ringIn(live.poll(log))).toMatchObject({
       named: new Map([
         ["other", [hexOf(bob)]],
         ["team", []],
@@ -241,12 +241,12 @@ describe("key revocation while the configuration has errors", () => {
       ending: [],
     });
     remove("keys/team.key");
-    expect(ringIn(live.look(log))?.named.has("team")).toBe(false);
+    expect(ringIn(live.poll(log))?.named.has("team")).toBe(false);
   });
 
   test("a failed reload revokes keys, but adds no key and extends no expiry date", () => {
     write("keys/other.key", dated(bob));
-    live.look(log);
+    live.poll(log);
     write("keys/other.key", dated(bob, 2099));
     write("keys/team.key", bob + key());
     write("configs/site.yaml", yaml("none"));
@@ -256,10 +256,10 @@ describe("key revocation while the configuration has errors", () => {
 
   test("does not revoke a key while its own file or the keys directory is invalid", () => {
     write("keys/team.key", `${bob}no key\n`);
-    expect(summary(live.look(log))).toEqual([expect.stringMatching(/^keys: .*team\.key:2:1/)]);
+    expect(summary(live.poll(log))).toEqual([expect.stringMatching(/^keys: .*team\.key:2:1/)]);
     remove("keys");
     write("keys", "");
-    expect(summary(live.look(log))).toEqual([expect.stringMatching(/^keys: .*not a directory/)]);
+    expect(summary(live.poll(log))).toEqual([expect.stringMatching(/^keys: .*not a directory/)]);
   });
 });
 
@@ -290,13 +290,13 @@ describe("a missing configuration directory", () => {
     "a poll keeps the settings and reports an error until the directory returns: %s",
     (_, go, comeBack) => {
       go();
-      expect(summary(live.look(log))).toEqual([
+      expect(summary(live.poll(log))).toEqual([
         expect.stringMatching(/^keys: .*configs:1:1: the directory is missing: /),
         expect.stringMatching(/^peers: .*configs:1:1: the directory is missing: /),
       ]);
-      expect(summary(live.look(log))).toEqual([]);
+      expect(summary(live.poll(log))).toEqual([]);
       comeBack();
-      expect(summary(live.look(log))).toEqual(["keys: sound", "peers: sound"]);
+      expect(summary(live.poll(log))).toEqual(["keys: sound", "peers: sound"]);
     },
   );
 
@@ -315,7 +315,7 @@ describe("a missing configuration directory", () => {
 
 test("applies the deletion of files when the configuration directory still exists", () => {
   for (const name of ["configs/site.yaml", "master.key", "peers.txt"]) rmSync(join(home, name));
-  expect(summary(live.look(log))).toEqual(["keys_changed", "peers "]);
+  expect(summary(live.poll(log))).toEqual(["keys_changed", "peers "]);
   expect(summary(live.reload(log))).toEqual(["config_changed"]);
   expect(live.roots()).toEqual([]);
 });
@@ -323,14 +323,14 @@ test("applies the deletion of files when the configuration directory still exist
 test("revokes the keys in keys/ immediately when that directory is deleted", () => {
   mkdirSync(join(home, "keys"));
   write("keys/robot.key", key());
-  expect(summary(live.look(log))).toEqual(["keys_changed"]);
+  expect(summary(live.poll(log))).toEqual(["keys_changed"]);
   rmSync(join(home, "keys"), { recursive: true });
-  expect(summary(live.look(log))).toEqual(["keys_changed"]);
+  expect(summary(live.poll(log))).toEqual(["keys_changed"]);
 });
 
 test("keeps the previous peers when peers.txt has no valid line, but accepts an empty file", () => {
   write("peers.txt", "\0\x01\x02");
-  expect(summary(live.look(log))).toEqual([expect.stringMatching(/^peers: .*a binary file/)]);
+  expect(summary(live.poll(log))).toEqual([expect.stringMatching(/^peers: .*a binary file/)]);
   expect(summary(live.reload(log))).toEqual([expect.stringMatching(/^configuration: .*a binary file/)]);
   write("peers.txt", "");
   expect(summary(live.reload(log))).toEqual([

@@ -43,12 +43,12 @@ type Start = {
 
 /** Mimics server startup, which claims the database only if the configuration has no errors. */
 function start(options: Partial<SecurityOptions> = {}, isOpened = false): Start {
-  const sources = { path: home, options: { ...NO_SECURITY, ...options }, isOpened };
+  const sources = { path: home, options: { ...NO_SECURITY, ...options }, isForcedOpen: isOpened };
   const found = readSecurity({ ...sources, wall: Date.now() }, readMode(db));
   const keyring = createKeyring(trustedOf(found));
   const live = createLiveSecurity({ ...sources, db, keyring, wall: Date.now });
   const problems = problemsOf(found).map(printProblem);
-  if (problems.length === 0) live.claimed();
+  if (problems.length === 0) live.onDatabaseLocked();
   return { problems, keyring, live };
 }
 
@@ -60,7 +60,7 @@ function outcome(options: Partial<SecurityOptions> = {}, isOpened = false): stri
 
 function look(live: LiveSecurity): readonly string[] {
   return live
-    .look(log)
+    .poll(log)
     .map((event) =>
       event.kind === "files_kept"
         ? `${event.files}: ${event.why?.replace(`${home}/`, "") ?? "sound"}`
@@ -85,10 +85,10 @@ describe("security mode of a new server", () => {
       const { live, keyring } = start();
       look(live);
       expect(keyring.now().follows).toBe(true);
-      expect(live.settle(mode, log)).toEqual([
+      expect(live.adoptMode(mode, log)).toEqual([
         { kind: "security_changed", security: { mode, keys: [idOne] } },
       ]);
-      expect([look(live), live.settle("closed", log)]).toEqual([[], []]);
+      expect([look(live), live.adoptMode("closed", log)]).toEqual([[], []]);
       expect([outcome(), follows()]).toEqual([mode, false]);
     },
   );
@@ -164,7 +164,7 @@ describe("security mode at startup", () => {
     const other = createLiveSecurity({
       path: home,
       options: NO_SECURITY,
-      isOpened: true,
+      isForcedOpen: true,
       db,
       keyring: createKeyring(),
       wall: Date.now,
@@ -316,7 +316,7 @@ describe("the operator's TLS certificate", () => {
       await makeCertificate("other", { days: 3 }),
     ];
     const authority = await makeCertificate("authority");
-    const crossed = await makeCertificate("authority", { issuer: old, again: authority, days: -1 });
+    const crossed = await makeCertificate("authority", { issuer: old, sameKeyAs: authority, days: -1 });
     const own = await makeCertificate("a.example.org", { issuer: authority });
     const namesake = await makeCertificate("authority"); // same name, different key
     write("own-key.pem", own.key);

@@ -11,7 +11,7 @@ const NAME_ERROR = 3;
 /** Starts the server, and returns its `IP:PORT` address and a function that stops it. */
 export async function openNameServer(
   records: Records,
-): Promise<{ readonly at: string; readonly close: () => void }> {
+): Promise<{ readonly address: string; readonly close: () => void }> {
   const socket = createSocket("udp4");
   socket.on("message", (question, from) => {
     let end = 12;
@@ -40,7 +40,7 @@ export async function openNameServer(
     socket.send(Buffer.concat([head, question.subarray(12, end + 5), ...lines]), from.port, from.address);
   });
   await new Promise<void>((done) => socket.bind(0, "127.0.0.1", done));
-  return { at: `127.0.0.1:${socket.address().port}`, close: () => socket.close() };
+  return { address: `127.0.0.1:${socket.address().port}`, close: () => socket.close() };
 }
 
 function srvData(target: string, port: number): Buffer {

@@ -151,7 +151,7 @@ test("the resolver uses the default port for an SRV record with port 0", async (
     },
     "a.example.org": { a: ["10.0.0.1"] },
   });
-  const names = createNames({ port: 24_783, servers: [server.at] });
+  const names = createNames({ port: 24_783, servers: [server.address] });
   const found = await new Promise((done) => names.resolve("_ciruela._tcp.example.org", done));
   server.close();
   expect(found).toEqual(["10.0.0.1:24783"]);
@@ -174,7 +174,7 @@ test("the resolver expands SRV records, and drops loopback and unspecified addre
   });
   ends.push(server.close);
   const hostsFile = join(folder, "no-hosts");
-  const names = createNames({ port: 24783, hostsFile, servers: [server.at] });
+  const names = createNames({ port: 24783, hostsFile, servers: [server.address] });
   const ask = (name: string) => new Promise((done) => names.resolve(name, done));
   expect(await ask("_ciruela._tcp.example.org:24783")).toEqual(["10.0.0.1:1", "10.0.0.2:2", "10.0.0.9:1"]);
   expect(await ask("_other._tcp.example.org")).toEqual([]);
@@ -188,7 +188,7 @@ test("the resolver returns no addresses for an SRV record with an empty target, 
   const warnings: string[] = [];
   const hear = (warning: Error) => warnings.push(warning.message);
   process.on("warning", hear);
-  const names = createNames({ port: 1, hostsFile: join(folder, "no-hosts"), servers: [server.at] });
+  const names = createNames({ port: 1, hostsFile: join(folder, "no-hosts"), servers: [server.address] });
   expect(await new Promise((done) => names.resolve("_ciruela._tcp.example.org", done))).toEqual([]);
   await new Promise((done) => setImmediate(done));
   process.off("warning", hear);
@@ -206,9 +206,9 @@ test("the resolver reloads its DNS servers when resolv.conf changes or a query f
   const made: string[] = [];
   const servers = createNameServers(() => {
     made.push(readFileSync(list, "utf8"));
-    return [made.length === 1 ? one.at : two.at];
+    return [made.length === 1 ? one.address : two.address];
   }, list);
-  const ask = () => servers.ask((resolver) => resolver.resolve4("a.example.org"));
+  const ask = () => servers.query((resolver) => resolver.resolve4("a.example.org"));
   expect([await ask(), await ask()]).toEqual([["10.0.0.1"], ["10.0.0.1"]]);
   const before = servers.version();
   writeFileSync(list, "another\n");

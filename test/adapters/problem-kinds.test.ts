@@ -106,7 +106,7 @@ function placed(more: Partial<Space>): Rig {
 /**
  * Starts with a valid configuration, overwrites one file, and feeds the errors of the next poll or reload to a node.
  */
-function changed(file: string, text: string, act: "look" | "reload" = "look"): Rig {
+function changed(file: string, text: string, act: "poll" | "reload" = "poll"): Rig {
   const home = mkdtempSync(join(base, "etc-"));
   const db = join(home, "db");
   const write = (name: string, content: string): void =>
@@ -118,18 +118,18 @@ function changed(file: string, text: string, act: "look" | "reload" = "look"): R
   write("cluster.key", printClusterKey());
   const read = readFolder(home, db);
   if (!read.ok) throw new Error("the initial configuration must be valid");
-  const sources = { path: home, options: read.security, isOpened: false };
+  const sources = { path: home, options: read.security, isForcedOpen: false };
   const keyring = createKeyring(trustedOf(readSecurity({ ...sources, wall: Date.now() }, "open")));
   const security = createLiveSecurity({ ...sources, db, keyring, wall: Date.now });
   const live: LiveFolder = createLiveFolder({
     path: home,
     db,
-    start: read.folder,
+    start: read.config,
     host: "0.0.0.0",
     security,
   });
   const log = createLog({ level: "silent", machine: null, write: () => {}, mono: () => 0 });
-  live.look(log);
+  live.poll(log);
   write(file, text);
   const rig = started();
   for (const event of live[act](log).events) if (event.kind === "files_kept") rig.feed(event);
@@ -144,7 +144,7 @@ function misled(): Rig {
   if (dialled?.kind !== "dial") throw new Error("the peer was not dialled");
   const { conn, address } = dialled;
   rig.feed({ kind: "conn_open", conn, address, side: "dialled" });
-  const [id = 0] = rig.node.links.conns.get(conn)?.calls.keys() ?? [];
+  const [id = 0] = rig.node.connections.conns.get(conn)?.calls.keys() ?? [];
   const [configHash, keepListHash] = ["00".repeat(32) as Digest, "00".repeat(32) as Digest];
   const response = { type: "GetBaseDir", configHash, keepListHash, listing: [] } as const;
   const bytes = encodeFrame({ kind: "response", id, response });

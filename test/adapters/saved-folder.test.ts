@@ -49,7 +49,7 @@ function checked(): { readonly starts: boolean; readonly text: string } {
   const textOf = (lines: readonly string[]): string => lines.join("\n").replaceAll(`${home}/`, "");
   if (!read.ok)
     return { starts: false, text: textOf([...read.warnings, ...read.problems].map(printProblem)) };
-  const { folder, warnings, doubts } = read;
+  const { config: folder, warnings, toleratedProblems: doubts } = read;
   const all = [...warnings, ...rootWarnings(home, folder), ...hookWarnings(home, folder), ...doubts];
   const start = { dbDir: db, host: "::", cantal: false, trusted: createKeyring().now() };
   const { lines, problems } = checkConfig(home, folder, start, all, Date.now());
@@ -63,13 +63,13 @@ function checked(): { readonly starts: boolean; readonly text: string } {
 function running() {
   const read = readFolder(home, db);
   if (!read.ok) throw new Error("the initial configuration must be valid");
-  const sources = { path: home, db, options: read.security, isOpened: false };
+  const sources = { path: home, db, options: read.security, isForcedOpen: false };
   const security = createLiveSecurity({ ...sources, keyring: createKeyring(), wall: Date.now });
-  const live = createLiveFolder({ path: home, db, start: read.folder, host: "::", security });
+  const live = createLiveFolder({ path: home, db, start: read.config, host: "::", security });
   return () => {
     let logged = "";
     const log = createLog({ level: "info", machine: null, write: (line) => (logged += line), mono: () => 0 });
-    const { events, peers } = live.look(log);
+    const { events, peers } = live.poll(log);
     const page = events.flatMap((each) => (each.kind === "files_kept" ? [each.why] : []));
     return { logged, page, peers, kinds: events.map(({ kind }) => kind) };
   };

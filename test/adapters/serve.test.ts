@@ -27,12 +27,12 @@ beforeAll(build);
 const entry = (text: string): PeerEntry => ({ text, host: text, port: null });
 
 const filesOf = (look: () => Look): LiveFolder => ({
-  look,
+  poll: look,
   reload: look,
-  watched: () => [],
+  watchedDirectories: () => [],
   roots: () => [],
-  settle: () => [],
-  claimed: () => {},
+  adoptMode: () => [],
+  onDatabaseLocked: () => {},
 });
 
 let server: Server | null = null;
@@ -101,13 +101,13 @@ async function start(
     page: (path) => (path === "/status/" ? { hostname: "toy" } : null),
     metrics: () => [],
     health: () => null,
-    people: { overview: () => ({}), paths: () => ({}), run: "toy", lastHeard: () => null },
+    dashboard: { overview: () => ({}), paths: () => ({}), run: "toy", lastHeard: () => null },
     changeLog: openChangeLog("/nowhere", Date.now),
-    tell: () => {},
+    notifyServiceManager: () => {},
     db: "/nowhere" as RootName,
     files: filesOf(() => ({ events: [], peers: null })),
     log: { trace: (mark, fields) => void lines.push(`${mark} ${JSON.stringify(fields)}`) },
-    about: { machine_id: "ab", hostname: "h", version: "1", directories: 0 },
+    logFields: { machine_id: "ab", hostname: "h", version: "1", directories: 0 },
     ...changes,
   });
   return { events, lines, port };

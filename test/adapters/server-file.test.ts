@@ -15,7 +15,7 @@ test.each([
 ])("parses the zone from %j", (text, zone) => {
   expect(parse(text)).toEqual({
     ok: true,
-    doubts: [],
+    warnings: [],
     locate: expect.any(Function),
     settings: { ...DEFAULT_SETTINGS, zone },
     security: NO_SECURITY,
@@ -31,7 +31,7 @@ test.each([
 ])("parses the bandwidth limits from %j", (text, rates) => {
   expect(parse(text)).toEqual({
     ok: true,
-    doubts: [],
+    warnings: [],
     locate: expect.any(Function),
     settings: { ...DEFAULT_SETTINGS, ...rates },
     security: NO_SECURITY,
@@ -65,7 +65,7 @@ test.each([
   ["download-rates: 1M\n", 1, 'unknown option "download-rates"', "did you mean download-rate?"],
   ["frankfurt\n", 1, "not a YAML mapping", 'write lines such as "zone: NAME"'],
 ])("rejects %j with its line and a remedy", (text, line, what, mend) => {
-  expect(parse(text)).toMatchObject({ ok: false, problems: [{ file: "server.yaml", line, what, mend }] });
+  expect(parse(text)).toMatchObject({ ok: false, problems: [{ file: "server.yaml", line, what, remedy: mend }] });
 });
 
 test.each([
@@ -94,7 +94,7 @@ test.each([
   ["tls-certificate: a.pem\n", 1, "tls-certificate is set without tls-key", "add tls-key: FILE"],
   ["\ntls-key: a.pem\n", 2, "tls-key is set without tls-certificate", "add tls-certificate: FILE"],
 ])("rejects the security options %j with their line and a remedy", (text, line, what, mend) => {
-  expect(parse(text)).toMatchObject({ ok: false, problems: [{ file: "server.yaml", line, what, mend }] });
+  expect(parse(text)).toMatchObject({ ok: false, problems: [{ file: "server.yaml", line, what, remedy: mend }] });
 });
 
 const NONE = DEFAULT_SETTINGS.everywhere;
@@ -171,7 +171,7 @@ test.each(["https://a.example", "a.example:443", "a.example/ciruela", "*.example
   (name) => {
     expect(parse(`zone: a\npage-names: ["${name}"]\n`)).toMatchObject({
       ok: false,
-      problems: [{ line: 2, mend: expect.stringContaining("without a scheme, port, path or wildcard") }],
+      problems: [{ line: 2, remedy: expect.stringContaining("without a scheme, port, path or wildcard") }],
     });
   },
 );

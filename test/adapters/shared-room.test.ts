@@ -11,12 +11,12 @@ test("never overlaps live allocations, and recovers its full capacity when they 
     fc.property(steps, (all) => {
       const memory = new SharedArrayBuffer(SLOTS * SLOT_BYTES);
       const room = createSharedRoom(memory);
-      const held: { readonly slot: Slot; readonly mark: number }[] = [];
+      const held: { readonly slot: Slot; readonly fill: number }[] = [];
       for (const [mark, { length, frees }] of all.entries()) {
         const slot = room.put(new Uint8Array(length).fill(mark));
-        if (slot !== null) held.push({ slot, mark });
+        if (slot !== null) held.push({ slot, fill: mark });
         else expect(held.length).toBeGreaterThan(0);
-        const ends = held.map((each) => [bytesIn(memory, each.slot), each.mark] as const);
+        const ends = held.map((each) => [bytesIn(memory, each.slot), each.fill] as const);
         for (const [bytes, own] of ends)
           if (bytes.length > 0) expect([bytes[0], bytes.at(-1)]).toEqual([own, own]);
         for (const { slot: old } of held.splice(0, frees)) room.free(old);

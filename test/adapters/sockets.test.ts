@@ -14,7 +14,7 @@ afterEach(async () => {
   for (const end of ends.splice(0)) await end();
 });
 
-type Side = { readonly links: WebSocketLinks; readonly notes: string[]; readonly address: Address };
+type Side = { readonly links: WebSocketLinks; readonly events: string[]; readonly address: Address };
 
 async function openSide(
   localHost: string,
@@ -41,7 +41,7 @@ async function openSide(
     () => links.closeAll(),
     () => new Promise((done) => server.close(done)),
   );
-  return { links, notes, address: formatAddress(localHost, (server.address() as AddressInfo).port) };
+  return { links, events: notes, address: formatAddress(localHost, (server.address() as AddressInfo).port) };
 }
 
 test("formats and parses addresses, with brackets for IPv6 and plain IPv4 for mapped addresses", () => {
@@ -53,15 +53,15 @@ test("dials from the configured address, delivers frames both ways, and reports 
   const one = await openSide("127.0.0.1");
   const two = await openSide("127.0.0.2");
   one.links.dial(7 as ConnId, two.address);
-  await until(() => one.notes.length === 1 && two.notes.length === 1);
-  expect(two.notes).toEqual(["open 2 accepted 127.0.0.1"]);
+  await until(() => one.events.length === 1 && two.events.length === 1);
+  expect(two.events).toEqual(["open 2 accepted 127.0.0.1"]);
   two.links.send(2 as ConnId, new Uint8Array(40_000));
   one.links.send(7 as ConnId, new Uint8Array(3));
-  await until(() => one.notes.length === 2 && two.notes.length === 2);
+  await until(() => one.events.length === 2 && two.events.length === 2);
   one.links.close(7 as ConnId);
-  await until(() => one.notes.length === 3 && two.notes.length === 3);
-  expect(one.notes).toEqual(["open 7 dialled 127.0.0.2", "frame 7 40000", "closed 7 asked"]);
-  expect(two.notes[1]).toBe("frame 2 3");
+  await until(() => one.events.length === 3 && two.events.length === 3);
+  expect(one.events).toEqual(["open 7 dialled 127.0.0.2", "frame 7 40000", "closed 7 asked"]);
+  expect(two.events[1]).toBe("frame 2 3");
 });
 
 test("delivers plain Uint8Arrays, whose slice copies, rather than Node Buffers", async () => {
@@ -69,7 +69,7 @@ test("delivers plain Uint8Arrays, whose slice copies, rather than Node Buffers",
   const one = await openSide("127.0.0.1");
   const two = await openSide("127.0.0.2", (_, bytes) => received.push(bytes));
   one.links.dial(7 as ConnId, two.address);
-  await until(() => one.notes.length === 1 && two.notes.length === 1);
+  await until(() => one.events.length === 1 && two.events.length === 1);
   for (const length of [3, 100_000]) one.links.send(7 as ConnId, new Uint8Array(length));
   await until(() => received.length === 2);
   const port = await openUdp({ host: "127.0.0.1", port: 0, receive: (_, bytes) => received.push(bytes) });
@@ -83,31 +83,31 @@ test("reports an address that cannot be dialled as a refused connection", async 
   const one = await openSide("127.0.0.1");
   const addresses = ["[fe80::1%eth0]:24783", "127.0.0.1:70000", "127.0.0.1:1"];
   for (const [at, address] of addresses.entries()) one.links.dial((at * 2 + 1) as ConnId, address as Address);
-  await until(() => one.notes.length === 3);
-  expect(one.notes.toSorted()).toEqual(["closed 1 refused", "closed 3 refused", "closed 5 refused"]);
+  await until(() => one.events.length === 3);
+  expect(one.events.toSorted()).toEqual(["closed 1 refused", "closed 3 refused", "closed 5 refused"]);
 });
 
 test("accepts a very large message on an outbound connection, but not an unsolicited one on an inbound connection", async () => {
   const [one, two] = [await openSide("127.0.0.1"), await openSide("127.0.0.2")];
   const long = new Uint8Array(30_000_000);
   one.links.dial(1 as ConnId, two.address);
-  await until(() => two.notes.length === 1);
+  await until(() => two.events.length === 1);
   two.links.send(2 as ConnId, long); // the dialling side expects large responses
-  await until(() => one.notes.includes("frame 1 30000000"));
+  await until(() => one.events.includes("frame 1 30000000"));
   one.links.send(1 as ConnId, long);
-  await until(() => two.notes.length > 1 && two.notes.at(-1) !== "arriving 2");
-  expect(two.notes.at(-1)).toBe("closed 2 broken");
+  await until(() => two.events.length > 1 && two.events.at(-1) !== "arriving 2");
+  expect(two.events.at(-1)).toBe("closed 2 broken");
 });
 
 test("delivers a 60 MB message, and closes only the connection whose partial message exceeds the shared limit", async () => {
   const one = await openSide("127.0.0.1");
   const two = await openSide("127.0.0.2");
   one.links.dial(1 as ConnId, two.address);
-  await until(() => one.notes.length === 1 && two.notes.length === 1);
+  await until(() => one.events.length === 1 && two.events.length === 1);
   const askIndex = (conn: number) => two.links.send(conn as ConnId, new Uint8Array(1), undefined, true);
   askIndex(2);
   one.links.send(1 as ConnId, new Uint8Array(60_000_000));
-  await until(() => two.notes.includes("frame 2 60000000"));
+  await until(() => two.events.includes("frame 2 60000000"));
   // Two connections each announce a 100 MB frame and send 90 MB of it.
   const head = Buffer.from("82ff0000000005f5e10000000000", "hex");
   const { port } = splitAddress(two.address);
@@ -116,7 +116,7 @@ test("delivers a 60 MB message, and closes only the connection whose partial mes
     ends.push(() => socket.terminate());
     return new Promise<Socket>((done) => socket.once("upgrade", (response) => done(response.socket)));
   });
-  await until(() => two.notes.filter((note) => note.startsWith("open")).length === 3);
+  await until(() => two.events.filter((note) => note.startsWith("open")).length === 3);
   for (const conn of [4, 6]) askIndex(conn);
   for (const socket of sockets) {
     const wire = await socket;
@@ -124,10 +124,10 @@ test("delivers a 60 MB message, and closes only the connection whose partial mes
     wire.write(head);
     wire.write(Buffer.alloc(90_000_000));
   }
-  await until(() => two.notes.some((note) => note.endsWith("broken")));
-  expect(two.notes.filter((note) => note.startsWith("closed"))).toHaveLength(1);
+  await until(() => two.events.some((note) => note.endsWith("broken")));
+  expect(two.events.filter((note) => note.startsWith("closed"))).toHaveLength(1);
   one.links.send(1 as ConnId, new Uint8Array(40_000));
-  await until(() => two.notes.includes("frame 2 40000"));
+  await until(() => two.events.includes("frame 2 40000"));
 });
 
 /** Returns a WebSocket client and its underlying socket, which tests use to throttle it. */
@@ -144,22 +144,22 @@ test("reports progress while a large message keeps arriving, and times out when 
   const side = await openSide("127.0.0.1");
   const { client, wire } = await clientOf(side.address);
   client.pause(); // a paused client does not respond to pings
-  const arriving = () => side.notes.filter((note) => note === "arriving 2").length;
+  const arriving = () => side.events.filter((note) => note === "arriving 2").length;
   wire.write(Buffer.from("82ff0000000005f5e10000000000", "hex")); // header of a 100 MB frame
   wire.write(Buffer.alloc(100_000));
   const drip = setInterval(() => wire.write(Buffer.alloc(1_000)), 100);
   ends.push(() => clearInterval(drip));
   await until(() => arriving() === 2);
   clearInterval(drip);
-  await until(() => side.notes.includes("closed 2 silent"));
+  await until(() => side.events.includes("closed 2 silent"));
   expect(arriving()).toBeLessThanOrEqual(3);
 });
 
 test("reports a dial to a closed port as refused", async () => {
   const one = await openSide("127.0.0.1");
   one.links.dial(1 as ConnId, "127.0.0.1:1" as Address);
-  await until(() => one.notes.length === 1);
-  expect(one.notes).toEqual(["closed 1 refused"]);
+  await until(() => one.events.length === 1);
+  expect(one.events).toEqual(["closed 1 refused"]);
 });
 
 test.each([
@@ -179,7 +179,7 @@ test.each([
   });
   socket.terminate();
   expect(answer).toBe(status);
-  expect(side.notes).toEqual([]);
+  expect(side.events).toEqual([]);
 });
 
 test("rejects another WebSocket protocol version, as 0.6.12 does", async () => {
@@ -192,7 +192,7 @@ test("rejects another WebSocket protocol version, as 0.6.12 does", async () => {
   });
   socket.terminate();
   expect(answer).toBe(400);
-  expect(side.notes).toEqual([]);
+  expect(side.events).toEqual([]);
 });
 
 test.each([
@@ -216,7 +216,7 @@ test.each([
     expect(head).toMatch(/^HTTP\/1\.1 101 /);
     expect(head).not.toMatch(/sec-websocket-(protocol|extensions)/i);
     socket.destroy();
-    await until(() => side.notes.some((note) => note.startsWith("closed")));
+    await until(() => side.events.some((note) => note.startsWith("closed")));
   },
 );
 
@@ -229,7 +229,7 @@ test("drops a peer that sends nothing, even though its socket stays open", async
     "GET / HTTP/1.1\r\nHost: x\r\nConnection: upgrade\r\nUpgrade: websocket\r\n" +
       "Sec-WebSocket-Key: AAECAwQFBgcICQoLDA0ODw==\r\nSec-WebSocket-Version: 13\r\n\r\n",
   );
-  await until(() => side.notes.includes("closed 2 silent"));
+  await until(() => side.events.includes("closed 2 silent"));
 });
 
 test("drops a peer that never reads, and discards its queued messages", async () => {
@@ -241,10 +241,10 @@ test("drops a peer that never reads, and discards its queued messages", async ()
     "GET / HTTP/1.1\r\nHost: x\r\nConnection: upgrade\r\nUpgrade: websocket\r\n" +
       "Sec-WebSocket-Key: AAECAwQFBgcICQoLDA0ODw==\r\nSec-WebSocket-Version: 13\r\n\r\n",
   );
-  await until(() => side.notes.length === 1);
+  await until(() => side.events.length === 1);
 
   for (let each = 0; each < 200; each++) side.links.send(2 as ConnId, new Uint8Array(256 * 1024));
-  await until(() => side.notes.includes("closed 2 silent"));
+  await until(() => side.events.includes("closed 2 silent"));
   expect(side.links.count()).toBe(0);
 });
 
@@ -261,10 +261,10 @@ test("finishes sending a large message over a slow link even though nothing is r
   client.on("message", (data: Buffer) => {
     length = data.length;
   });
-  await until(() => side.notes.length === 1);
+  await until(() => side.events.length === 1);
   side.links.send(2 as ConnId, new Uint8Array(60_000_000));
-  await until(() => length > 0 || side.notes.length > 1);
-  expect([length, side.notes.slice(1)]).toEqual([60_000_000, []]);
+  await until(() => length > 0 || side.events.length > 1);
+  expect([length, side.events.slice(1)]).toEqual([60_000_000, []]);
 });
 
 test("responds to pings queued behind a large message afterwards, without closing the connection", async () => {
@@ -273,14 +273,14 @@ test("responds to pings queued behind a large message afterwards, without closin
   const heard: string[] = [];
   client.on("message", (data: Buffer) => heard.push(`message ${data.length}`));
   client.on("pong", (data) => heard.push(`pong ${data.toString()}`));
-  await until(() => side.notes.length === 1);
+  await until(() => side.events.length === 1);
   wire.pause();
   side.links.send(2 as ConnId, new Uint8Array(30_000_000));
   for (let each = 1; each <= 200; each++) client.ping(String(each));
   await new Promise((done) => setImmediate(done));
   wire.resume();
-  await until(() => heard.includes("pong 200") || side.notes.length > 1);
-  expect([heard[0], side.notes.slice(1)]).toEqual(["message 30000000", []]);
+  await until(() => heard.includes("pong 200") || side.events.length > 1);
+  expect([heard[0], side.events.slice(1)]).toEqual(["message 30000000", []]);
 });
 
 test("drops a client that keeps sending requests but reads no responses, even with requests still queued", async () => {
@@ -292,7 +292,7 @@ test("drops a client that keeps sending requests but reads no responses, even wi
   );
   client.pause();
   wire.write(Buffer.from(Array.from({ length: 2_000 }, () => [0x82, 0x81, 0, 0, 0, 0, 1]).flat()));
-  await until(() => side.notes.includes("closed 2 silent"));
+  await until(() => side.events.includes("closed 2 silent"));
 });
 
 test.each([
@@ -368,7 +368,7 @@ test.each([false, true])(
     const all = await openUdp({
       host: "::",
       port: 0,
-      isVersion6Alone,
+      isIPv6Only: isVersion6Alone,
       receive: (from) => heard.push(from),
     });
     ends.push(

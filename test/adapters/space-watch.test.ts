@@ -18,7 +18,7 @@ test("reports the error for a missing directory, and no error for an existing on
   const watch = createSpaceWatch({
     db: base as RootName,
     roots: () => [gone],
-    found: (found) => {
+    onMeasured: (found) => {
       places = found;
     },
   });

@@ -60,7 +60,7 @@ test("closes descriptors of deleted directories on the next add, and all others 
   watches.add(next.fd);
   closeSync(next.fd);
   expect(openHere()).toBe(1);
-  watches.end();
+  watches.closeAll();
   expect(openHere()).toBe(0);
 });
 
@@ -70,7 +70,7 @@ test("holds no further descriptor when the list is full", () => {
   for (const { fd } of all) watches.add(fd);
   expect(openHere()).toBe(2 * all.length - 1);
   expect(watches.take(all.at(-1)?.fd ?? -1)).toBeUndefined();
-  watches.end();
+  watches.closeAll();
   for (const { fd } of all) closeSync(fd);
   expect(openHere()).toBe(0);
 });

@@ -87,7 +87,7 @@ test("the file watcher notices a file replaced by a rename without waiting for i
 test("the disk space poller reports the database and every base directory, including a missing one", async () => {
   const told: (readonly Space[])[] = [];
   const [db, root] = [folder as RootName, join(folder, "absent") as RootName];
-  const space = createSpaceWatch({ db, roots: () => [root, db, db], found: (places) => told.push(places) });
+  const space = createSpaceWatch({ db, roots: () => [root, db, db], onMeasured: (places) => told.push(places) });
   await until(() => told.length === 1);
   space.close();
   expect(told[0]?.map((each) => [each.root, each.refusal?.code])).toEqual([

@@ -212,9 +212,9 @@ describe.each(appendixF)("BC2 malformed CBOR from RFC 8949: $kind", ({ hex: item
 
 /** Serialises the node's protocol state and pending disk requests, so that tests can detect any change. */
 function stateText({ node, pending, verifies }: Rig): string {
-  const { catalog, publish, watch, reconcile, downloads } = node;
+  const { catalog, admission: publish, receipts: watch, antiEntropy: reconcile, downloads } = node;
   const { view } = node.gossip;
-  const { waiting } = node.life.operations;
+  const { waiting } = node.runtime.operations;
   const plain = (_: string, value: unknown): unknown =>
     value instanceof Map ? [...value] : value instanceof Set ? [...value] : value;
   return JSON.stringify(
@@ -374,7 +374,7 @@ test("BC23 limits the paths that a connection watches through unsigned uploads, 
   );
   expect(reasons.at(-2)).toMatchObject([{ response: { reason: "signature_mismatch" } }]);
   expect(reasons.at(-1)).toMatchObject([{ response: { type: "Error", text: "too_many_watches" } }]);
-  expect(rig.node.watch.paths.size).toBe(DEFAULT_LIMITS.watchesPerConnMax);
+  expect(rig.node.receipts.paths.size).toBe(DEFAULT_LIMITS.watchesPerConnMax);
 });
 
 test("BC24 disconnects a client that announces more images than the limit", () => {
@@ -416,6 +416,6 @@ test("BC25 verifies the signatures in a listing that does not match its gossiped
   const [op] = rig.verifies;
   if (op === undefined) throw new Error("the entry's signature was not submitted for verification");
   rig.feed({ kind: "verified", op, holds: [false] });
-  expect(rig.node.publish.uploads.size).toBe(0);
+  expect(rig.node.admission.uploads.size).toBe(0);
   expect(rig.pending.length).toBe(before);
 });

@@ -50,10 +50,10 @@ function started(): Rig {
 /** Serialises the node's view of its peers and its protocol state, excluding the counters of dropped packets. */
 function beliefs({ node, pending }: Rig): string {
   const { peers, listed, selfAt } = node.gossip.view;
-  const there = Array.from(listed.values(), ({ address, occupant }) => [address, occupant?.machine]);
+  const there = Array.from(listed.values(), ({ address, currentPeer: occupant }) => [address, occupant?.machine]);
   const plain = (_: string, value: unknown): unknown =>
     value instanceof Map ? [...value] : value instanceof Set ? [...value] : value;
-  const { catalog, reconcile, downloads, watch } = node;
+  const { catalog, antiEntropy: reconcile, downloads, receipts: watch } = node;
   return JSON.stringify({ peers, there, selfAt, catalog, reconcile, downloads, watch, pending }, plain);
 }
 
@@ -132,7 +132,7 @@ describe("BG3 identity check of a listed address that sends this server's own ma
   };
   test("reports no problem and never checks again if the address is this server itself", () => {
     const { rig, say, problem } = heard();
-    say({ machine_id: SELF, run: rig.node.peers.run });
+    say({ machine_id: SELF, run: rig.node.membership.incarnationId });
     rig.wait(DEFAULT_LIMITS.recordExpiryMs);
     expect(rig.gossip(1, NOTHING, SELF)).toEqual([]);
     expect(problem()).toBeUndefined();

@@ -27,7 +27,7 @@ test("computes a ratio for each round and reports the median of the ratios", () 
   const costs = new Costs();
   for (const seconds of [2, 40, 9]) costs.add("ours", cost(seconds));
   for (const seconds of [1, 10, 3]) costs.add("peer", cost(seconds));
-  const values = costs.pairs("ours", "peer", (a, b) => a.seconds / b.seconds);
+  const values = costs.compareByRound("ours", "peer", (a, b) => a.seconds / b.seconds);
   expect(values).toEqual([2, 4, 3]);
   const check: Check = { what: "time", unit: "x", most: 3, values };
   expect([measuredOf(check), isReached(check)]).toEqual([3, true]);
@@ -41,7 +41,7 @@ test("reports the maximum of all rounds for a memory check", () => {
 test("prints a ratio as not measured when the baseline tool did not run", () => {
   const costs = new Costs();
   costs.add("ours", cost(1));
-  const values = costs.pairs("ours", "rsync", (a, b) => a.seconds / b.seconds);
+  const values = costs.compareByRound("ours", "rsync", (a, b) => a.seconds / b.seconds);
   const row: Row = { id: "x", title: "work", costs, checks: [{ what: "time", unit: "x", most: 2, values }] };
   expect(targetsOf([row])).toMatch(/\| work +\| time +\| 2 x +\| +\| not measured \|/);
 });

@@ -31,10 +31,10 @@ const WAIT = ["--multiple", "--early-timeout", "1h", "--deadline", "1h"];
 export type Network = {
   readonly addressOf: (server: number) => string;
   /** Returns the command prefix that runs a process on the given host. It is empty for the loopback network. */
-  readonly under: (where: number | "client") => readonly string[];
+  readonly commandPrefix: (where: number | "client") => readonly string[];
 };
 
-const LOOPBACK: Network = { addressOf: (server) => `127.0.0.${server}`, under: () => [] };
+const LOOPBACK: Network = { addressOf: (server) => `127.0.0.${server}`, commandPrefix: () => [] };
 
 type Setup = {
   readonly network: Network;
@@ -44,7 +44,7 @@ type Setup = {
   /** Contents of `server.yaml`. */
   readonly settings: string;
   /** How long to keep measuring the servers' CPU time after the client exits. */
-  readonly restMs: number;
+  readonly settleMs: number;
   /** Path of another built checkout whose server and client to run, or null for this checkout. */
   readonly checkout: string | null;
 };
@@ -54,7 +54,7 @@ const USUAL: Setup = {
   isClosed: false,
   options: [],
   settings: "",
-  restMs: REST_MS,
+  settleMs: REST_MS,
   checkout: null,
 };
 
@@ -123,7 +123,7 @@ export class Cluster extends Servers {
   }
 
   /** Waits until a server has at least `count` images, and returns the seconds elapsed. */
-  async hasImages(server: number, count: number): Promise<number> {
+  async waitForImages(server: number, count: number): Promise<number> {
     const begin = performance.now();
     while (((await this.page(server)) as { images: number }).images < count) {
       if (performance.now() - begin > IMAGES_MS_MAX) throw new Error(`server ${server} lacks images`);
@@ -192,7 +192,7 @@ export class Cluster extends Servers {
     const pids = this.started.map((each) => this.pidOf(each));
     const before = this.processorSeconds();
     const used = await this.#client([...words, ...hosts]);
-    await pause(this.#setup.restMs);
+    await pause(this.#setup.settleMs);
     const servers = {
       processorSeconds: this.processorSeconds() - before,
       peakMiB: Math.max(...pids.map((each) => memoryMiBOf(each, "VmHWM"))),
@@ -211,7 +211,7 @@ export class Cluster extends Servers {
 
   #commandOf(words: readonly string[]): readonly [Command, Environment] {
     const command = [process.execPath, this.#program(CLIENT), "--port", String(this.port), ...words] as const;
-    return [commandOf(this.#setup.network.under("client"), command), this.#home];
+    return [commandOf(this.#setup.network.commandPrefix("client"), command), this.#home];
   }
 
   #program(own: string): string {

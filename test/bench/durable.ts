@@ -103,7 +103,7 @@ try {
   say(`${images} images of one file`);
   say("| threads | uploads: s | a second | disk alone: s | ratio |");
   for (const threads of THREADS) {
-    const disk = await secondsOfDisk(rig.folder, threads);
+    const disk = await secondsOfDisk(rig.directory, threads);
     rig.configure(1, [1]);
     await rig.start(1, "--disk-threads", String(threads));
     const seconds = await secondsOfUploads(rig, `t${threads}`);

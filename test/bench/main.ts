@@ -62,12 +62,12 @@ async function main(): Promise<number> {
 function measure(group: Group, folder: string, options: Options): Promise<readonly Row[]> {
   mkdirSync(folder);
   return group.measure({
-    folder,
+    directory: folder,
     scale: options.scale,
     files: options.files,
     megabytes: options.megabytes,
-    before: options.before,
-    wants: (id) => options.rows.has(id),
+    baselineCheckout: options.before,
+    isSelected: (id) => options.rows.has(id),
     rounds: () => roundsOf(Object.keys(group.rows), options.rounds),
   });
 }

@@ -61,7 +61,7 @@ mkdirSync(join(folder, "cluster"));
 const cluster = await Cluster.open(join(folder, "cluster"), 1, {
   network: {
     addressOf: (server) => `127.0.0.${server}`,
-    under: (where) => (where === "client" ? [] : ["sh", "-c", `exec "$@" --record ${file}`, "sh"]),
+    commandPrefix: (where) => (where === "client" ? [] : ["sh", "-c", `exec "$@" --record ${file}`, "sh"]),
   },
 });
 const uploads = {

@@ -40,7 +40,7 @@ export type Row = {
 /** The settings and work directory that a group of benchmarks runs with. */
 export type Place = {
   /** The group's private directory, which is deleted when the run ends. */
-  readonly folder: string;
+  readonly directory: string;
   /** Divisor applied to all workload sizes; greater than 1 with `--quick`. */
   readonly scale: number;
   /** Number of files in the large-directory update benchmarks, or null for the default. */
@@ -48,9 +48,9 @@ export type Place = {
   /** Size of the file in the swarm benchmarks, or null for the default. */
   readonly megabytes: number | null;
   /** Path of another built checkout to compare with in alternating runs, or null. */
-  readonly before: string | null;
+  readonly baselineCheckout: string | null;
   /** Returns true if the user selected the benchmark with this ID. */
-  wants(id: string): boolean;
+  isSelected(id: string): boolean;
   /** Yields the numbers of the rounds to run, starting at 0. */
   rounds(): Iterable<number>;
 };
@@ -83,7 +83,7 @@ export class Costs {
    *
    * @returns one value per round, or an empty list if either tool was not measured
    */
-  pairs(tool: string, peer: string, value: (ours: Cost, theirs: Cost) => number): readonly number[] {
+  compareByRound(tool: string, peer: string, value: (ours: Cost, theirs: Cost) => number): readonly number[] {
     const peers = this.of(peer);
     return this.of(tool).flatMap((cost, round) => {
       const other = peers[round];

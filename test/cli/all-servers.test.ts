@@ -16,16 +16,16 @@ const idOf = (number: number): string => String(number).padStart(32, "0");
 type Page = object | null;
 type Around = (address: Address, path: string) => Page | undefined;
 
-/** Returns a test bench in which both entry points have confirmed the image. `around` overrides their status pages. */
+/** Returns a test bench in which both entry points have confirmed the image. `surveyPage` overrides their status pages. */
 function confirmed(around: Around): Bench {
   const bench = new Bench(["a"], [], 0, "all");
-  const usual = bench.around;
-  bench.around = (address, path) => {
+  const usual = bench.surveyPage;
+  bench.surveyPage = (address, path) => {
     const page = around(address, path);
     return page === undefined ? usual(address, path) : page;
   };
-  for (const [at, conn] of [bench.accept(0), bench.accept(1)].entries()) bench.receipt(conn, at + 1, null);
-  for (let both = 2; both > 0; both--) bench.holds(INDEX);
+  for (const [at, conn] of [bench.accept(0), bench.accept(1)].entries()) bench.sendReceipt(conn, at + 1, null);
+  for (let both = 2; both > 0; both--) bench.respondWithIndex(INDEX);
   return bench;
 }
 
@@ -70,13 +70,13 @@ test("requests a confirmation directly from a silent server that comes online", 
   });
   isUp = true;
   // In the next survey, the other servers still report the third one as silent.
-  const before = bench.around;
-  bench.around = (address, path) =>
+  const before = bench.surveyPage;
+  bench.surveyPage = (address, path) =>
     address !== THIRD && path === "/status/" ? listing([NEVER_HEARD]) : before(address, path);
   bench.wait(30_000);
   for (let second = 0; second < 10; second++) bench.wait(1_000);
-  expect([bench.stopped, bench.questions.length]).toEqual([false, 1]);
-  bench.holds(INDEX);
+  expect([bench.stopped, bench.confirmRequests.length]).toEqual([false, 1]);
+  bench.respondWithIndex(INDEX);
   expect([bench.stopped, succeeded(bench.state)]).toEqual([true, true]);
 });
 
@@ -100,20 +100,20 @@ test("requires a separate confirmation from each of two servers that share a mac
     return path === "/status/" ? runAt(address) : undefined;
   });
   for (let second = 0; second < 10; second++) bench.wait(1_000);
-  expect([bench.stopped, bench.questions.length]).toEqual([false, 1]);
-  bench.holds(INDEX);
+  expect([bench.stopped, bench.confirmRequests.length]).toEqual([false, 1]);
+  bench.respondWithIndex(INDEX);
   expect([bench.stopped, succeeded(bench.state)]).toEqual([true, true]);
 });
 
 test("reports the silent peers of the only accepting server, even if the upload finishes immediately", () => {
   const bench = new Bench(["a"]);
-  const [first, second] = bench.asked.map(({ conn }) => conn) as [ConnId, ConnId];
-  bench.around = (address, path) =>
+  const [first, second] = bench.uploadRequests.map(({ conn }) => conn) as [ConnId, ConnId];
+  bench.surveyPage = (address, path) =>
     address === THIRD ? null : path === "/status/" ? listing([NEVER_HEARD]) : {};
-  bench.deaf = true;
+  bench.refusesConnections = true;
   bench.feed({ kind: "conn_closed", conn: second, why: "refused" });
   bench.accept(0);
-  bench.receipt(first, 1, null);
+  bench.sendReceipt(first, 1, null);
   bench.wait(1_000);
   expect([bench.stopped, succeeded(bench.state)]).toEqual([true, true]);
   expect(finished(bench)).toMatchObject({
@@ -135,14 +135,14 @@ test("succeeds when the servers are too old to report silent peers", () => {
  */
 function refusedAsFuture(aheadOf: (address: Address) => number): Bench {
   const bench = new Bench(["a"]);
-  const of = (at: number) => bench.state.links.conns.get(bench.asked[at]?.conn ?? (0 as never))?.address;
+  const of = (at: number) => bench.state.links.conns.get(bench.uploadRequests[at]?.conn ?? (0 as never))?.address;
   const at = of(0) === SECOND ? 0 : 1;
-  const asked = bench.asked[at];
+  const asked = bench.uploadRequests[at];
   if (asked === undefined) throw new Error("expected upload requests to two servers");
-  bench.aheadOf = aheadOf;
+  bench.clockOffsetOf = aheadOf;
   const future = { accepted: false, reason: "timestamp_in_future", hosts: new Map() } as const;
-  bench.say(asked.conn, { kind: "response", id: asked.id, response: { type: "ReplaceDir", ...future } });
-  bench.receipt(bench.accept(1 - at), 1, null);
+  bench.deliver(asked.conn, { kind: "response", id: asked.id, response: { type: "ReplaceDir", ...future } });
+  bench.sendReceipt(bench.accept(1 - at), 1, null);
   return bench;
 }
 
@@ -172,23 +172,23 @@ test.each([
 ])("reports when a dead server that %s was last seen, even if the upload fails immediately", (_, ms) => {
   const bench = new Bench(["a"]);
   const since = "2023-11-14T22:10:00.000Z";
-  const usual = bench.around;
-  bench.around = (address, path) =>
+  const usual = bench.surveyPage;
+  bench.surveyPage = (address, path) =>
     address === THIRD
       ? null
       : path === "/status/"
         ? listing([{ ...NEVER_HEARD, since }])
         : usual(address, path);
-  if (ms > 0) bench.far.add(THIRD);
+  if (ms > 0) bench.blackholed.add(THIRD);
   const hosts = new Map([[idOf(3) as MachineId, THIRD]]);
-  const asked = bench.asked.slice(0, 2);
+  const asked = bench.uploadRequests.slice(0, 2);
   for (const { conn, id } of asked) {
     const response = { type: "ReplaceDir", accepted: true, reason: null, hosts } as const;
-    bench.say(conn, { kind: "response", id, response });
+    bench.deliver(conn, { kind: "response", id, response });
   }
-  bench.deaf = true;
+  bench.refusesConnections = true;
   for (const conn of bench.dialled.slice(2)) bench.feed({ kind: "conn_closed", conn, why: "refused" });
-  for (const [at, { conn }] of asked.entries()) bench.receipt(conn, at + 1, "check_refused");
+  for (const [at, { conn }] of asked.entries()) bench.sendReceipt(conn, at + 1, "check_refused");
   for (const { conn } of asked) bench.feed({ kind: "conn_closed", conn, why: "refused" });
   expect(bench.stopped).toBe(ms === 0);
   bench.wait(ms);

@@ -9,9 +9,9 @@ const ARRIVES = "already_uploading_different_version";
 
 /** Rejects every open upload request with `reason`, or accepts it if `reason` is null. */
 function answer(bench: Bench, reason: string | null): void {
-  for (const { conn, id } of bench.asked.splice(0)) {
+  for (const { conn, id } of bench.uploadRequests.splice(0)) {
     const response = { type: "AppendDir", accepted: reason === null, reason, hosts: new Map() } as const;
-    bench.say(conn, { kind: "response", id, response });
+    bench.deliver(conn, { kind: "response", id, response });
   }
 }
 
@@ -30,9 +30,9 @@ test("retries while another upload is in progress, and succeeds once that upload
   for (let turn = 0; turn < 3; turn++) {
     answer(bench, ARRIVES);
     bench.wait(1_000);
-    expect([bench.stopped, bench.asked]).toEqual([false, []]);
+    expect([bench.stopped, bench.uploadRequests]).toEqual([false, []]);
     bench.wait(5_000);
-    expect(bench.asked).toHaveLength(2);
+    expect(bench.uploadRequests).toHaveLength(2);
   }
   answer(bench, "already_exists");
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: true });
@@ -41,12 +41,12 @@ test("retries while another upload is in progress, and succeeds once that upload
 
 test("uploads its own image when the other upload is aborted", () => {
   const bench = newBench();
-  const conns = bench.asked.map(({ conn }) => conn);
+  const conns = bench.uploadRequests.map(({ conn }) => conn);
   answer(bench, ARRIVES);
   bench.wait(6_000);
   answer(bench, null);
   expect(bench.stopped).toBe(false);
-  for (const [at, conn] of conns.entries()) bench.receipt(conn, at + 1, null);
+  for (const [at, conn] of conns.entries()) bench.sendReceipt(conn, at + 1, null);
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: true, servers: ["n1", "n2"] });
 });
 

@@ -60,31 +60,31 @@ export class Bench {
   readonly reports: Report[] = [];
   readonly dialled: ConnId[] = [];
   /** Connection and ID of each outgoing request other than `GetIndexAt`. */
-  readonly asked: { readonly conn: ConnId; readonly id: number }[] = [];
+  readonly uploadRequests: { readonly conn: ConnId; readonly id: number }[] = [];
   readonly requests: Request[] = [];
   /** Open `GetIndexAt` requests, with which the uploader asks a server to confirm the image. */
-  readonly questions: { readonly conn: ConnId; readonly id: number }[] = [];
+  readonly confirmRequests: { readonly conn: ConnId; readonly id: number }[] = [];
   /** HTTP requests that have not received a response yet. */
-  readonly pages: Extract<Effect, { kind: "http_get" }>[] = [];
+  readonly pageRequests: Extract<Effect, { kind: "http_get" }>[] = [];
   /** Returns the page that a server serves to a survey, or null if the server does not respond. */
-  around: (address: Address, path: string) => object | null = (_, path) => AROUND[path] ?? null;
+  surveyPage: (address: Address, path: string) => object | null = (_, path) => AROUND[path] ?? null;
   /** Disk requests that the test must complete itself. The constructor's `hold` argument selects them. */
-  readonly held: Extract<Effect, { kind: "disk" }>[] = [];
+  readonly heldDiskRequests: Extract<Effect, { kind: "disk" }>[] = [];
   /** The addresses that each host name resolves to. */
-  readonly names = new Map<string, readonly Address[]>([["c", ADDRESSES]]);
+  readonly dnsRecords = new Map<string, readonly Address[]>([["c", ADDRESSES]]);
   /** Responses and notifications that the uploader has sent. */
   readonly replies: Message[] = [];
   readonly closed: ConnId[] = [];
-  /** Host names that do not resolve until the test calls `lookedUp`. */
-  readonly slow = new Set<string>();
+  /** Host names that do not resolve until the test calls `resolveSlowNames`. */
+  readonly slowNames = new Set<string>();
   /** Addresses at which connections and HTTP requests hang without succeeding or failing. */
-  readonly far = new Set<Address>();
+  readonly blackholed = new Set<Address>();
   /** If true, every connection attempt is refused. */
-  deaf = false;
+  refusesConnections = false;
   readonly #pendingLookups: Extract<Effect, { kind: "resolve" }>[] = [];
   stopped = false;
   /** Returns how many milliseconds a server's clock is ahead of the client's. */
-  aheadOf: (address: Address) => number = () => 0;
+  clockOffsetOf: (address: Address) => number = () => 0;
   mono = 0;
   readonly #hold: readonly string[];
 
@@ -101,7 +101,7 @@ export class Bench {
     prepared: Prepared | null = null,
     turnUploads: number = UPLOADER_DEFAULTS.turnUploads,
   ) {
-    for (const name of slow) this.slow.add(name);
+    for (const name of slow) this.slowNames.add(name);
     this.#hold = hold;
     const uploads = sources.map((source, at) => ({
       source: source as RootName,
@@ -137,7 +137,7 @@ export class Bench {
       case "disk": {
         const { request } = effect;
         if (this.#hold.includes("root" in request ? request.root : request.kind)) {
-          this.held.push(effect);
+          this.heldDiskRequests.push(effect);
           return null;
         }
         const value = valueOf(request.kind);
@@ -155,15 +155,15 @@ export class Bench {
           holds: effect.checks.map(({ signature }) => signature[0] === 1),
         };
       case "resolve":
-        if (this.slow.has(effect.name)) {
+        if (this.slowNames.has(effect.name)) {
           this.#pendingLookups.push(effect);
           return null;
         }
         return this.#resolveName(effect);
       case "dial":
         this.dialled.push(effect.conn);
-        if (this.far.has(effect.address)) return null;
-        if (this.deaf) return { kind: "conn_closed", conn: effect.conn, why: "refused" };
+        if (this.blackholed.has(effect.address)) return null;
+        if (this.refusesConnections) return { kind: "conn_closed", conn: effect.conn, why: "refused" };
         return { kind: "conn_open", conn: effect.conn, address: effect.address, side: "dialled" };
       case "send_frame": {
         const decoded = decodeFrame(effect.bytes);
@@ -175,22 +175,22 @@ export class Bench {
         }
         this.requests.push(message.request);
         const asked = { conn: effect.conn, id: message.id };
-        (message.request.type === "GetIndexAt" ? this.questions : this.asked).push(asked);
+        (message.request.type === "GetIndexAt" ? this.confirmRequests : this.uploadRequests).push(asked);
         return null;
       }
       case "http_get": {
-        if (this.far.has(effect.address)) return null;
+        if (this.blackholed.has(effect.address)) return null;
         if (effect.path in AROUND) {
-          const page = this.around(effect.address, effect.path);
+          const page = this.surveyPage(effect.address, effect.path);
           const body = page === null ? null : new Uint8Array(Buffer.from(JSON.stringify(page)));
           return {
             kind: "http_got",
             op: effect.op,
             body,
-            date: (WALL + this.aheadOf(effect.address)) as UnixMs,
+            date: (WALL + this.clockOffsetOf(effect.address)) as UnixMs,
           };
         }
-        this.pages.push(effect);
+        this.pageRequests.push(effect);
         return null;
       }
       case "close":
@@ -207,12 +207,12 @@ export class Bench {
     }
   }
 
-  say(conn: ConnId, message: Message): void {
+  deliver(conn: ConnId, message: Message): void {
     this.feed({ kind: "frame", conn, bytes: encodeFrame(message) });
   }
 
-  lookedUp(): void {
-    this.slow.clear();
+  resolveSlowNames(): void {
+    this.slowNames.clear();
     for (const effect of this.#pendingLookups.splice(0)) this.feed(this.#resolveName(effect));
   }
 
@@ -222,40 +222,40 @@ export class Bench {
    */
   #resolveName({ op, name, port = 24783 }: Extract<Effect, { kind: "resolve" }>): Event {
     if (IP_AND_PORT.test(name)) return { kind: "resolved", op, addresses: [name as Address] };
-    const found = this.names.get(name) ?? [];
+    const found = this.dnsRecords.get(name) ?? [];
     const told = found.map((address) => `${hostOf(address)}:${port}` as Address);
     return { kind: "resolved", op, addresses: name === "c" ? found : told };
   }
 
   /** Accepts the upload request at index `at`, and returns its connection. */
   accept(at: number): ConnId {
-    const asked = this.asked[at];
+    const asked = this.uploadRequests[at];
     if (asked === undefined) throw new Error("no upload request was sent");
     const answer = { type: "ReplaceDir", accepted: true, reason: null, hosts: new Map() } as const;
-    this.say(asked.conn, { kind: "response", id: asked.id, response: answer });
+    this.deliver(asked.conn, { kind: "response", id: asked.id, response: answer });
     return asked.conn;
   }
 
   /** Responds to the oldest `GetIndexAt` request with an index, or with null if the server has none. */
-  holds(data: Uint8Array | null, more: { readonly isOwing?: true } = {}): ConnId {
-    const asked = this.questions.shift();
+  respondWithIndex(data: Uint8Array | null, more: { readonly isOwing?: true } = {}): ConnId {
+    const asked = this.confirmRequests.shift();
     if (asked === undefined) throw new Error("no GetIndexAt request is open");
     const answer = { type: "GetIndexAt", data, hosts: new Map(), ...more } as const;
-    this.say(asked.conn, { kind: "response", id: asked.id, response: answer });
+    this.deliver(asked.conn, { kind: "response", id: asked.id, response: answer });
     return asked.conn;
   }
 
   /** Responds to the oldest HTTP request, which must be for `path`. A null value means that the page is unavailable. */
-  page(path: string, value: object | null): void {
-    const asked = this.pages.shift();
+  respondWithPage(path: string, value: object | null): void {
+    const asked = this.pageRequests.shift();
     if (asked?.path !== path) throw new Error(`${asked?.path ?? "nothing"} was requested instead`);
     const body = value === null ? null : new Uint8Array(Buffer.from(JSON.stringify(value)));
     this.feed({ kind: "http_got", op: asked.op, body });
   }
 
   /** Completes all held disk requests, including any that follow from them. */
-  walked(): void {
-    for (let each = this.held.shift(); each !== undefined; each = this.held.shift())
+  completeDiskRequests(): void {
+    for (let each = this.heldDiskRequests.shift(); each !== undefined; each = this.heldDiskRequests.shift())
       this.feed({ kind: "disk_done", op: each.op, result: { ok: true, value: valueOf(each.request.kind) } });
   }
 
@@ -264,14 +264,14 @@ export class Bench {
     this.feed({ kind: "wake" });
   }
 
-  receipt(conn: ConnId, number: number, gaveUp: string | null): void {
+  sendReceipt(conn: ConnId, number: number, gaveUp: string | null): void {
     const machine = String(number).padStart(32, "0") as MachineId;
     const receipt: Receipt = { image: IMAGE, path: PATH, machine, hostname: `n${number}`, forwarded: false };
     const notification =
       gaveUp === null
         ? ({ type: "ReceivedImage", ...receipt } as const)
         : ({ type: "AbortedImage", reason: gaveUp, ...receipt } as const);
-    this.say(conn, { kind: "notification", notification });
+    this.deliver(conn, { kind: "notification", notification });
   }
 }
 

@@ -17,7 +17,7 @@ const CHANGED: DiskResult = { ok: false, code: "source_changed", detail: "/file"
  */
 function accepted(...sources: readonly string[]) {
   const bench = new Bench(sources, [...sources, "seal_index"]);
-  for (let held = bench.held.shift(), sealed = 0; held !== undefined; held = bench.held.shift()) {
+  for (let held = bench.heldDiskRequests.shift(), sealed = 0; held !== undefined; held = bench.heldDiskRequests.shift()) {
     const image = sealed === 0 ? IMAGE : imageOf(sealed);
     const value: DiskValue = scanValueOf(held.request.kind) ?? {
       kind: "sealed",
@@ -27,7 +27,7 @@ function accepted(...sources: readonly string[]) {
     if (value.kind === "sealed") sealed += 1;
     bench.feed({ kind: "disk_done", op: held.op, result: { ok: true, value } });
   }
-  const conns = new Set(bench.asked.map((_, at) => bench.accept(at)));
+  const conns = new Set(bench.uploadRequests.map((_, at) => bench.accept(at)));
   return { bench, conns: [...conns] };
 }
 
@@ -35,8 +35,8 @@ function accepted(...sources: readonly string[]) {
 function ask(bench: Bench, conn: ConnId | undefined, result: DiskResult): void {
   if (conn === undefined) throw new Error("no server has accepted the upload");
   const request = { type: "GetBlock", hash: hashOfNumber(1), hint: null } as const;
-  bench.say(conn, { kind: "request", id: 9, request });
-  const read = bench.held.shift();
+  bench.deliver(conn, { kind: "request", id: 9, request });
+  const read = bench.heldDiskRequests.shift();
   expect(read?.request).toMatchObject({ kind: "read_source", file: "/file", hash: hashOfNumber(1) });
   if (read !== undefined) bench.feed({ kind: "disk_done", op: read.op, result });
 }
@@ -64,10 +64,10 @@ test("ignores a changed block when one server already has the whole image", () =
   const [first, second] = conns;
   if (first === undefined || second === undefined)
     throw new Error("expected two servers to accept the upload");
-  bench.receipt(first, 1, null);
+  bench.sendReceipt(first, 1, null);
   ask(bench, second, CHANGED);
   expect([bench.stopped, bench.reports.some(({ type }) => type === "error")]).toEqual([false, false]);
-  bench.receipt(second, 2, null);
+  bench.sendReceipt(second, 2, null);
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: true, why: "received" });
 });
 
@@ -96,7 +96,7 @@ test("continues the uploads of sources that do not contain the changed block", (
 test("reads a changed block from another source that also contains it", () => {
   const { bench, conns } = accepted("a", "b");
   ask(bench, conns[0], CHANGED);
-  const [read] = bench.held.splice(0);
+  const [read] = bench.heldDiskRequests.splice(0);
   if (read === undefined) throw new Error("the other source was not read");
   expect(read.request).toMatchObject({ kind: "read_source", root: "b", hash: hashOfNumber(1) });
   const bytes = new Uint8Array(32_768);
@@ -114,10 +114,10 @@ test("falls back to a source that becomes ready during a failed read, without re
   const { blocks } = late;
   late.blocks = new Uint32Array(1);
   const request = { type: "GetBlock", hash: hashOfNumber(1), hint: null } as const;
-  bench.say(conn, { kind: "request", id: 9, request });
+  bench.deliver(conn, { kind: "request", id: 9, request });
   late.blocks = blocks;
   const roots: unknown[] = [];
-  for (let read = bench.held.shift(); read !== undefined; read = bench.held.shift()) {
+  for (let read = bench.heldDiskRequests.shift(); read !== undefined; read = bench.heldDiskRequests.shift()) {
     const root = "root" in read.request ? read.request.root : null;
     roots.push(root);
     const value = { kind: "bytes", bytes: new Uint8Array(32_768) } as const;

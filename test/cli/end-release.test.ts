@@ -14,7 +14,7 @@ function after(done: readonly MachineId[], ok: boolean, retreat: typeof RETREAT 
   const transfers = new Bench(["a"]).state.transfers.map((transfer) => ({
     ...transfer,
     signed: { timestamp: 1_000, signatures: [], canary: { steps: [[FIRST], [SECOND]], retreat } },
-    done: new Map(done.map((machine) => [machine, "name"])),
+    receipts: new Map(done.map((machine) => [machine, "name"])),
     finished: { ok, why: "received" as const },
   }));
   return lastUploadsOf(transfers);

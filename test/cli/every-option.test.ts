@@ -18,7 +18,7 @@ type Row = ReturnType<typeof row>;
  */
 function row(written: string, value: string | null, means: object, otherwise?: object) {
   const flags = written.split(", ");
-  return { flags, option: flags.at(-1) ?? "", value, means, otherwise };
+  return { flags, option: flags.at(-1) ?? "", value, expected: means, expectedDefault: otherwise };
 }
 
 const ID = "0123456789abcdef".repeat(4);
@@ -133,11 +133,11 @@ describe("client options", () => {
       );
       for (const words of spellings(row)) {
         const parsed = await parseCommandLine([name, ...words, ...rest, ...hosts], "1.2.3");
-        expect(parsed, words.join(" ")).toMatchObject({ ok: true, value: row.means });
+        expect(parsed, words.join(" ")).toMatchObject({ ok: true, value: row.expected });
       }
-      if (row.otherwise === undefined) return;
+      if (row.expectedDefault === undefined) return;
       const without = await parseCommandLine([name, ...rest, ...hosts], "1.2.3");
-      expect(without).toMatchObject({ ok: true, value: row.otherwise });
+      expect(without).toMatchObject({ ok: true, value: row.expectedDefault });
     },
   );
 
@@ -148,9 +148,9 @@ describe("client options", () => {
       for (const words of spellings(row))
         expect(await parseCommandLine([...words, ...rest], "1.2.3")).toMatchObject({
           ok: true,
-          value: row.means,
+          value: row.expected,
         });
-      expect(await parseCommandLine(rest, "1.2.3")).toMatchObject({ ok: true, value: row.otherwise });
+      expect(await parseCommandLine(rest, "1.2.3")).toMatchObject({ ok: true, value: row.expectedDefault });
     },
   );
 
@@ -233,9 +233,9 @@ describe("server options", () => {
     for (const words of spellings(row))
       expect(parseServerOptions(words, around), words.join(" ")).toMatchObject({
         kind: "run",
-        options: row.means,
+        options: row.expected,
       });
-    expect(parseServerOptions([], around)).toMatchObject({ kind: "run", options: row.otherwise });
+    expect(parseServerOptions([], around)).toMatchObject({ kind: "run", options: row.expectedDefault });
   });
 
   test("--version and --help return text to print", () => {

@@ -9,7 +9,7 @@ const LENGTH = 32_768;
 
 function accepted() {
   const bench = new Bench(["a"], ["a", "seal_index"]);
-  for (let held = bench.held.shift(); held !== undefined; held = bench.held.shift()) {
+  for (let held = bench.heldDiskRequests.shift(); held !== undefined; held = bench.heldDiskRequests.shift()) {
     const value: DiskValue = scanValueOf(held.request.kind) ?? {
       kind: "sealed",
       index: indexOf(IMAGE, BLOCKS),
@@ -24,8 +24,8 @@ function accepted() {
 function ask(blocks: readonly number[], readable: number) {
   const { bench, conn } = accepted();
   const path = bench.state.transfers[0]!.job.path;
-  bench.say(conn, { kind: "request", id: 9, request: { type: "GetBlocks", image: IMAGE, path, blocks } });
-  const read = bench.held.shift();
+  bench.deliver(conn, { kind: "request", id: 9, request: { type: "GetBlocks", image: IMAGE, path, blocks } });
+  const read = bench.heldDiskRequests.shift();
   if (read !== undefined) {
     expect(read.request).toMatchObject({ kind: "read_sources", offsets: blocks.map((at) => at * LENGTH) });
     const value: DiskValue = { kind: "bytes", bytes: new Uint8Array(readable * LENGTH) };
@@ -45,12 +45,12 @@ test("rejects an unreadable batch without failing the upload, and reports the ca
   const { bench, conn, reply } = ask([1, 2], 0);
   expect(reply).toMatchObject({ id: 9, response: { type: "Error" } });
   expect(bench.stopped).toBe(false);
-  bench.say(conn, {
+  bench.deliver(conn, {
     kind: "request",
     id: 10,
     request: { type: "GetBlock", hash: hashOfNumber(1), hint: null },
   });
-  const read = bench.held.shift();
+  const read = bench.heldDiskRequests.shift();
   const changed = { ok: false, code: "source_changed", detail: "/file" } as const;
   if (read !== undefined) bench.feed({ kind: "disk_done", op: read.op, result: changed });
   expect(bench.reports).toContainEqual(expect.objectContaining({ code: "changed_while_uploaded" }));
@@ -64,8 +64,8 @@ test("verifies blocks against their hashes only when a server requests them a se
   const { bench, conn } = accepted();
   const path = bench.state.transfers[0]!.job.path;
   const unchecked = [[0], [1, 2], [0, 1], [2]].map((blocks, id) => {
-    bench.say(conn, { kind: "request", id, request: { type: "GetBlocks", image: IMAGE, path, blocks } });
-    const request = bench.held.pop()?.request;
+    bench.deliver(conn, { kind: "request", id, request: { type: "GetBlocks", image: IMAGE, path, blocks } });
+    const request = bench.heldDiskRequests.pop()?.request;
     return request?.kind === "read_sources" ? request.unchecked : null;
   });
   expect(unchecked).toEqual([true, true, false, false]);

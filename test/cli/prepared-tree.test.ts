@@ -20,8 +20,8 @@ const RUNS = [
 function accepted() {
   const index = indexOf(IMAGE, BLOCKS);
   const bench = new Bench(["a"], ["a", "seal_index"], 0, null, 0, [], "replace", { tree: index, runs: RUNS });
-  const requests = bench.held.map(({ request }) => request.kind);
-  const [seal] = bench.held.splice(0);
+  const requests = bench.heldDiskRequests.map(({ request }) => request.kind);
+  const [seal] = bench.heldDiskRequests.splice(0);
   if (seal === undefined) throw new Error("the tree was not sealed");
   const value = { kind: "sealed", index, text: new Uint8Array(3) } as const;
   bench.feed({ kind: "disk_done", op: seal.op, result: { ok: true, value } });
@@ -31,8 +31,8 @@ function accepted() {
 /** Sends a request to the uploader. Returns the resulting disk request, or the response if the disk was not needed. */
 function asked(request: Request): unknown {
   const { bench, conn } = accepted();
-  bench.say(conn, { kind: "request", id: 9, request });
-  return bench.held.shift()?.request ?? bench.replies.at(-1);
+  bench.deliver(conn, { kind: "request", id: 9, request });
+  return bench.heldDiskRequests.shift()?.request ?? bench.replies.at(-1);
 }
 
 test("does not walk or hash the source", () => {

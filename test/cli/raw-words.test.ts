@@ -27,7 +27,7 @@ afterAll(() => rig.close());
 /** Runs the client in bash. `more` holds further arguments in bash syntax. */
 function client(words: readonly string[], more: string): Promise<Ended> {
   const line = `${rig.commandLine(words)} ${more} ${host}`;
-  return endOf(spawn("bash", ["-c", line], { cwd: rig.folder, env: rig.environment() }));
+  return endOf(spawn("bash", ["-c", line], { cwd: rig.directory, env: rig.environment() }));
 }
 
 test.each([

@@ -22,16 +22,16 @@ function hostList(sender: number, port: number, peers: readonly [number, string,
 }
 
 function accept(bench: Bench, address: Address, list: HostList): ConnId {
-  const asked = bench.asked.find(({ conn }) => bench.state.links.conns.get(conn)?.address === address);
+  const asked = bench.uploadRequests.find(({ conn }) => bench.state.links.conns.get(conn)?.address === address);
   if (asked === undefined) throw new Error(`no upload was sent to ${address}`);
   const response = { type: "ReplaceDir", accepted: true, reason: null, ...list } as const;
-  bench.say(asked.conn, { kind: "response", id: asked.id, response });
+  bench.deliver(asked.conn, { kind: "response", id: asked.id, response });
   return asked.conn;
 }
 
 function forwardReceipt(bench: Bench, conn: ConnId, number: number, hostname: string): void {
   const receipt = { image: IMAGE, path: PATH, machine: id(number), hostname, forwarded: true };
-  bench.say(conn, { kind: "notification", notification: { type: "ReceivedImage", ...receipt } });
+  bench.deliver(conn, { kind: "notification", notification: { type: "ReceivedImage", ...receipt } });
 }
 
 function progress({ state }: Bench): Progress {
@@ -42,8 +42,8 @@ function progress({ state }: Bench): Progress {
 
 function behindOneName(): Bench {
   const bench = new Bench(["a"]);
-  bench.names.set("pool", [FIRST, SECOND, THIRD]);
-  bench.far.add(THIRD);
+  bench.dnsRecords.set("pool", [FIRST, SECOND, THIRD]);
+  bench.blackholed.add(THIRD);
   return bench;
 }
 
@@ -71,7 +71,7 @@ test("does not guess an address of a shared name when an older server reports no
 
 test("uses the port on which servers listen, not the port of a tunnel", () => {
   const bench = new Bench(["a"]);
-  bench.names.set("n3", [THIRD]);
+  bench.dnsRecords.set("n3", [THIRD]);
   const conn = accept(bench, FIRST, hostList(1, 24783, [[3, "n3", "10.0.0.3:24783"]]));
   forwardReceipt(bench, conn, 3, "n3");
   expect(progress(bench).holders).toMatchObject([{ address: "10.0.0.3:24783" }]);
@@ -80,12 +80,12 @@ test("uses the port on which servers listen, not the port of a tunnel", () => {
 
 test("corrects the port from a survey when an older server behind a tunnel reports none", () => {
   const bench = new Bench(["a"]);
-  const usual = bench.around;
+  const usual = bench.surveyPage;
   const peers = { [id(3)]: { addr: "10.0.0.3:24783", name: "n3" } };
-  bench.around = (address, path) =>
+  bench.surveyPage = (address, path) =>
     address !== FIRST ? null : path === "/peers/" ? peers : usual(address, path);
-  bench.names.set("n3", [THIRD]);
-  bench.far.add(THIRD);
+  bench.dnsRecords.set("n3", [THIRD]);
+  bench.blackholed.add(THIRD);
   forwardReceipt(bench, accept(bench, FIRST, { hosts: new Map([[id(3), "n3"]]) }), 3, "n3");
   expect(progress(bench).holders).toMatchObject([{ address: THIRD }]);
   bench.wait(3_000);
@@ -104,15 +104,15 @@ test("counts a server once when it accepts the upload at two addresses", () => {
   const bench = new Bench(["a"]);
   const conns = [FIRST, SECOND].map((address) => accept(bench, address, hostList(1, 1, [])));
   expect(progress(bench).missing).toHaveLength(1);
-  for (const conn of conns) bench.receipt(conn, 1, null);
+  for (const conn of conns) bench.sendReceipt(conn, 1, null);
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: true, known: 1 });
 });
 
 test("lists a frozen entry point once when only its peers know its machine id", () => {
   const bench = new Bench(["a"]);
-  const usual = bench.around;
-  bench.around = (address, path) => (address === SECOND ? null : usual(address, path));
-  bench.names.set("n2", [SECOND]);
+  const usual = bench.surveyPage;
+  bench.surveyPage = (address, path) => (address === SECOND ? null : usual(address, path));
+  bench.dnsRecords.set("n2", [SECOND]);
   accept(bench, FIRST, { hosts: new Map([[id(2), "n2"]]) });
   bench.wait(3_000);
   expect(progress(bench).missing?.filter(({ address }) => address === SECOND)).toHaveLength(1);

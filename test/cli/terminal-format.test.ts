@@ -44,7 +44,7 @@ function surveyed(
   holdings: readonly Holding[],
   more: Partial<SurveyedServer> = {},
 ): SurveyedServer {
-  const flags = { answered: true, isConfigured: true, namesSilent: true, isHeard: true, isCopy: false };
+  const flags = { answered: true, isConfigured: true, reportsSilentPeers: true, isHeard: true, isCopy: false };
   const empty = {
     versions: null,
     refused: null,
@@ -211,7 +211,7 @@ test("reports a lost race as one error, and prints nothing for an attempt that -
   const lost = end({ why: "rejected", missing: [missing(1, { refusal: "replace_doesnt_match_index" })] });
   const failed = await screenAfter(75, (voice) => {
     voice.report(lost);
-    voice.trouble("superseded", `the servers now have ${PREVIOUS}`, { winner: PREVIOUS });
+    voice.error("superseded", `the servers now have ${PREVIOUS}`, { winner: PREVIOUS });
   });
   expect(failed).toBe("Error: the servers now have cdcdcdcd\n");
   expect(await screenAfter(0, (voice) => voice.report(lost))).toBe("");

@@ -108,7 +108,7 @@ export function voiceWith(own: Partial<Voice>): Voice {
     data: nothing,
     bytes: nothing,
     note: nothing,
-    trouble: nothing,
+    error: nothing,
   };
   return withFail({ ...lines, progressMs: 1_000, interrupted: nothing, result: nothing, ...own });
 }

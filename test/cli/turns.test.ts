@@ -20,19 +20,19 @@ const inTurns = (hold: readonly string[] = [], confirm: Confirm | null = null): 
 function serve(bench: Bench, counts = new Map<ConnId, number>()): Map<ConnId, number> {
   do {
     for (const conn of bench.closed.splice(0)) bench.feed({ kind: "conn_closed", conn, why: "asked" });
-    const asked = bench.asked.map(({ conn, id }, at) => {
+    const asked = bench.uploadRequests.map(({ conn, id }, at) => {
       const line = bench.state.links.conns.get(conn);
       const path = bench.state.transfers[line?.calls.get(id)?.tag.at ?? -1]?.job.path;
       bench.accept(at);
       return { conn, path, server: ADDRESSES.findIndex((each) => each === line?.address) };
     });
-    bench.asked.length = 0;
+    bench.uploadRequests.length = 0;
     for (const { conn, path, server } of asked) {
       if (path === undefined) throw new Error("expected an upload request");
       counts.set(conn, (counts.get(conn) ?? 0) + 1);
       const machine = String(server).padStart(32, "0") as MachineId;
       const receipt = { image: IMAGE, path, machine, hostname: `n${server}`, forwarded: false };
-      bench.say(conn, { kind: "notification", notification: { type: "ReceivedImage", ...receipt } });
+      bench.deliver(conn, { kind: "notification", notification: { type: "ReceivedImage", ...receipt } });
     }
   } while (bench.closed.length > 0);
   return counts;
@@ -52,7 +52,7 @@ test("starts the next batch while delivered uploads are still waiting for confir
   const bench = inTurns([], "all");
   for (let turn = 0; turn < 3; turn++) {
     serve(bench);
-    bench.questions.splice(0).forEach(({ conn, id }) => bench.state.links.conns.get(conn)?.calls.delete(id));
+    bench.confirmRequests.splice(0).forEach(({ conn, id }) => bench.state.links.conns.get(conn)?.calls.delete(id));
     bench.wait(31_000);
   }
   expect(bench.state.transfers.filter(({ safe }) => safe)).toHaveLength(COUNT);
@@ -67,8 +67,8 @@ test("applies the deadline to the whole command, including batches that have not
 
 test("does not wait for unreachable servers again in each batch", () => {
   const bench = inTurns(["s0"]);
-  bench.deaf = true;
-  while (bench.held.length > 0) bench.walked();
+  bench.refusesConnections = true;
+  while (bench.heldDiskRequests.length > 0) bench.completeDiskRequests();
   while (!bench.stopped && bench.mono < 60_000) bench.wait(250);
   expect([bench.mono < 5_000, ends(bench)]).toEqual([true, sources.map(() => "unreachable")]);
 });

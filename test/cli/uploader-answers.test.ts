@@ -18,51 +18,51 @@ test("rejects requests that only a server can handle, and continues the upload",
     { type: "GetIndexAt", path: PATH } as const,
     { type: "GetBaseDir", path: PATH } as const,
   ].entries()) {
-    bench.say(conn, { kind: "request", id, request });
+    bench.deliver(conn, { kind: "request", id, request });
     expect(bench.replies.at(-1)).toMatchObject({ kind: "response", id, response: { type: "Error" } });
   }
-  bench.receipt(conn, 1, null);
-  bench.receipt(other, 2, null);
+  bench.sendReceipt(conn, 1, null);
+  bench.sendReceipt(other, 2, null);
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: true });
 });
 
 test("does not repeat a request to which a server responded with an error", () => {
   const bench = new Bench(["a"]);
-  const asked = bench.asked.slice();
+  const asked = bench.uploadRequests.slice();
   for (const { conn, id } of asked)
-    bench.say(conn, { kind: "response", id, response: { type: "Error", text: "broken" } });
+    bench.deliver(conn, { kind: "response", id, response: { type: "Error", text: "broken" } });
   for (let second = 0; second < 10; second++) bench.wait(1_000);
-  expect(bench.asked).toHaveLength(asked.length);
+  expect(bench.uploadRequests).toHaveLength(asked.length);
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: false, why: "rejected" });
 });
 
 test("fails immediately when all accepting servers have aborted", () => {
   const bench = new Bench(["a"]);
-  const [asked, refusing] = bench.asked;
+  const [asked, refusing] = bench.uploadRequests;
   if (asked === undefined || refusing === undefined)
     throw new Error("expected upload requests to two servers");
   const hosts = new Map([["9".padStart(32, "0") as MachineId, "far-away"]]);
   const accepted = { type: "ReplaceDir", accepted: true, reason: null, hosts } as const;
-  for (const { conn, id } of [asked, refusing]) bench.say(conn, { kind: "response", id, response: accepted });
-  bench.receipt(asked.conn, 1, "disk_full");
+  for (const { conn, id } of [asked, refusing]) bench.deliver(conn, { kind: "response", id, response: accepted });
+  bench.sendReceipt(asked.conn, 1, "disk_full");
   expect(bench.stopped).toBe(false);
-  bench.receipt(refusing.conn, 2, "disk_full");
+  bench.sendReceipt(refusing.conn, 2, "disk_full");
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: false, why: "rejected" });
 });
 
 test("does not wait for a pending connection once all accepting servers have aborted", () => {
   const bench = new Bench(["a"]);
-  const taken = bench.asked.slice();
+  const taken = bench.uploadRequests.slice();
   const third = "10.0.0.3:1" as Address;
-  bench.names.set("third", [third]);
-  bench.far.add(third);
+  bench.dnsRecords.set("third", [third]);
+  bench.blackholed.add(third);
   const hosts = new Map([["3".padStart(32, "0") as MachineId, "third"]]);
   const accepted = { type: "ReplaceDir", accepted: true, reason: null, hosts } as const;
-  for (const { conn, id } of taken) bench.say(conn, { kind: "response", id, response: accepted });
+  for (const { conn, id } of taken) bench.deliver(conn, { kind: "response", id, response: accepted });
   expect(bench.state.links.dialled.has(third)).toBe(true);
   for (const [at, { conn }] of taken.entries()) {
     expect(bench.stopped).toBe(false);
-    bench.receipt(conn, at + 1, "disk_full");
+    bench.sendReceipt(conn, at + 1, "disk_full");
   }
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: false, why: "rejected" });
 });
@@ -79,15 +79,15 @@ test.each([
   "with the entry point %s and peer names that resolve to %j, tries only %j",
   (entry, told, followed) => {
     const bench = new Bench(["a"], [], 0, null, 0, ["c"]);
-    bench.names.set("c", [entry as Address]);
-    bench.slow.clear();
-    bench.lookedUp();
-    const [asked] = bench.asked;
+    bench.dnsRecords.set("c", [entry as Address]);
+    bench.slowNames.clear();
+    bench.resolveSlowNames();
+    const [asked] = bench.uploadRequests;
     if (asked === undefined) throw new Error("expected an upload request");
     const machines = told.map((_, at) => String(at + 1).padStart(32, "0") as MachineId);
-    for (const [at, address] of told.entries()) bench.names.set(`name-${at}`, [address as Address]);
+    for (const [at, address] of told.entries()) bench.dnsRecords.set(`name-${at}`, [address as Address]);
     const hosts = new Map(machines.map((machine, at) => [machine, `name-${at}`]));
-    bench.say(asked.conn, {
+    bench.deliver(asked.conn, {
       kind: "response",
       id: asked.id,
       response: { type: "ReplaceDir", accepted: true, reason: null, hosts },
@@ -101,27 +101,27 @@ test.each([
 
 test("dials a peer on the port of the server that named it, since another cluster may use the default port", () => {
   const bench = new Bench(["a"]);
-  bench.names.set("third", ["10.0.0.3:1" as Address]);
+  bench.dnsRecords.set("third", ["10.0.0.3:1" as Address]);
   const hosts = new Map([["3".padStart(32, "0") as MachineId, "third"]]);
   const accepted = { type: "ReplaceDir", accepted: true, reason: null, hosts } as const;
-  for (const { conn, id } of bench.asked.slice())
-    bench.say(conn, { kind: "response", id, response: accepted });
+  for (const { conn, id } of bench.uploadRequests.slice())
+    bench.deliver(conn, { kind: "response", id, response: accepted });
   expect([...bench.state.links.dialled.keys()]).toEqual([...ADDRESSES, "10.0.0.3:1"]);
 });
 
 test("succeeds after the early timeout as soon as --early-hosts servers have the image", () => {
   const bench = new Bench(["a"]);
-  const [asked] = bench.asked;
+  const [asked] = bench.uploadRequests;
   if (asked === undefined) throw new Error("no upload request was sent");
   const machines = ["1", "2", "3", "4"].map((digit) => digit.padStart(32, "0") as MachineId);
   const hosts = new Map(machines.map((machine, at) => [machine, `n${at + 1}`]));
   const accepted = { type: "ReplaceDir", accepted: true, reason: null, hosts } as const;
-  bench.say(asked.conn, { kind: "response", id: asked.id, response: accepted });
+  bench.deliver(asked.conn, { kind: "response", id: asked.id, response: accepted });
   bench.wait(UPLOADER_DEFAULTS.earlyMs);
-  bench.receipt(asked.conn, 1, null);
-  bench.receipt(asked.conn, 2, null);
+  bench.sendReceipt(asked.conn, 1, null);
+  bench.sendReceipt(asked.conn, 2, null);
   expect([bench.stopped, UPLOADER_DEFAULTS.earlyHosts]).toEqual([false, 3]);
-  bench.receipt(asked.conn, 3, null);
+  bench.sendReceipt(asked.conn, 3, null);
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: true, why: "received" });
 });
 
@@ -143,7 +143,7 @@ test.each([
 
 test("reports the unmet early-success rules at the deadline", () => {
   const bench = new Bench(["a"]);
-  bench.receipt(bench.accept(0), 1, null);
+  bench.sendReceipt(bench.accept(0), 1, null);
   bench.accept(1);
   bench.wait(UPLOADER_DEFAULTS.deadlineMs);
   expect(bench.reports.at(-1)).toMatchObject({ why: "deadline", unmet: ["hosts", "fraction"] });

@@ -11,11 +11,11 @@ import { ADDRESSES, Bench, BODY, IMAGE, PATH } from "./bench.ts";
 test("reports a server's hook results even if its receipt has already arrived", () => {
   const bench = new Bench(["a"]);
   const conn = bench.accept(0);
-  bench.receipt(conn, 1, null);
+  bench.sendReceipt(conn, 1, null);
   const hooks = { ...NO_REPORT, check: "passed" } as const;
   const machine = "1".padStart(32, "0") as MachineId;
   const receipt = { image: IMAGE, path: PATH, machine, hostname: "n1", forwarded: true, hooks };
-  bench.say(conn, { kind: "notification", notification: { type: "ReceivedImage", ...receipt } });
+  bench.deliver(conn, { kind: "notification", notification: { type: "ReceivedImage", ...receipt } });
   expect(bench.reports).toContainEqual(expect.objectContaining({ type: "hooks", machine, hooks }));
 });
 
@@ -23,7 +23,7 @@ test("dials no server until every source is scanned, and stops if a scan fails",
   const bench = new Bench(["a", "b"], ["b"]);
   expect(bench.reports.map(({ type }) => type)).toEqual(["scanned"]);
   expect(bench.dialled).toEqual([]);
-  const [walk] = bench.held;
+  const [walk] = bench.heldDiskRequests;
   if (walk === undefined) throw new Error("the second source was not walked");
   bench.feed({ kind: "disk_done", op: walk.op, result: { ok: false, code: "missing", detail: "list" } });
   expect(bench.reports.at(-1)).toMatchObject({ type: "error", code: "missing", source: "b" });
@@ -35,7 +35,7 @@ test("succeeds before the early timeout once all accepting servers have sent rec
   const conns = [bench.accept(0), bench.accept(1)];
   for (const [at, conn] of conns.entries()) {
     expect(bench.stopped).toBe(false);
-    bench.receipt(conn, at + 1, null);
+    bench.sendReceipt(conn, at + 1, null);
   }
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: true, why: "received" });
   expect(bench.reports.filter(({ type }) => type === "safe")).toMatchObject([{ servers: 1 }, { servers: 2 }]);
@@ -44,21 +44,21 @@ test("succeeds before the early timeout once all accepting servers have sent rec
 
 test("keeps retrying a server whose connection closed before it responded", () => {
   const bench = new Bench(["a"]);
-  bench.deaf = true;
-  for (const { conn } of bench.asked.splice(0)) bench.feed({ kind: "conn_closed", conn, why: "silent" });
+  bench.refusesConnections = true;
+  for (const { conn } of bench.uploadRequests.splice(0)) bench.feed({ kind: "conn_closed", conn, why: "silent" });
   for (let second = 0; second < 60; second++) bench.wait(1_000);
-  expect([bench.stopped, bench.asked.length]).toEqual([false, 0]);
-  bench.deaf = false;
+  expect([bench.stopped, bench.uploadRequests.length]).toEqual([false, 0]);
+  bench.refusesConnections = false;
   bench.wait(UPLOADER_DEFAULTS.limits.retryMsMax);
   const conns = [bench.accept(0), bench.accept(1)];
-  for (const [at, conn] of conns.entries()) bench.receipt(conn, at + 1, null);
+  for (const [at, conn] of conns.entries()) bench.sendReceipt(conn, at + 1, null);
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: true, why: "received" });
 });
 
 test("gives up on a disconnected server once its pending upload would have expired", () => {
   const bench = new Bench(["a"]);
-  bench.deaf = true;
-  for (const { conn } of bench.asked) bench.feed({ kind: "conn_closed", conn, why: "silent" });
+  bench.refusesConnections = true;
+  for (const { conn } of bench.uploadRequests) bench.feed({ kind: "conn_closed", conn, why: "silent" });
   for (let second = 0; second < 200; second++) bench.wait(1_000);
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: false, why: "unreachable" });
 });
@@ -66,7 +66,7 @@ test("gives up on a disconnected server once its pending upload would have expir
 test("backs off between connections to a server that keeps sending malformed responses", () => {
   const bench = new Bench(["a"]);
   for (let tenth = 0; tenth < 100; tenth++) {
-    for (const { conn, id } of bench.asked.splice(0)) {
+    for (const { conn, id } of bench.uploadRequests.splice(0)) {
       const response = { type: "ReplaceDir", accepted: true, reason: null, hosts: new Map() } as const;
       const bytes = encodeFrame({ kind: "response", id, response });
       bytes[Buffer.from(bytes).indexOf("accepted")] = 0x41;
@@ -80,29 +80,29 @@ test("backs off between connections to a server that keeps sending malformed res
 
 test("fails within seconds when no server is reachable from the start", () => {
   const bench = new Bench(["a"], ["a"]);
-  bench.deaf = true;
-  bench.walked();
+  bench.refusesConnections = true;
+  bench.completeDiskRequests();
   for (let second = 0; second < 10; second++) bench.wait(1_000);
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: false, why: "unreachable" });
 });
 
 test("ignores an abort that precedes the server's response, since it concerns an earlier upload", () => {
   const bench = new Bench(["a"]);
-  const [first] = bench.asked;
+  const [first] = bench.uploadRequests;
   if (first === undefined) throw new Error("no upload request was sent");
-  bench.receipt(first.conn, 1, "superseded_by_newer");
+  bench.sendReceipt(first.conn, 1, "superseded_by_newer");
   const conns = [bench.accept(0), bench.accept(1)];
-  for (const [at, conn] of conns.entries()) bench.receipt(conn, at + 1, null);
+  for (const [at, conn] of conns.entries()) bench.sendReceipt(conn, at + 1, null);
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: true, why: "received" });
 });
 
 test("fails within seconds when a server responds that it has a newer version", () => {
   const bench = new Bench(["a"]);
-  const [, second] = bench.asked;
+  const [, second] = bench.uploadRequests;
   if (second === undefined) throw new Error("expected upload requests to two servers");
   bench.accept(0);
   const response = { type: "ReplaceDir", accepted: false, reason: "older_than_present", hosts: new Map() };
-  bench.say(second.conn, { kind: "response", id: second.id, response: response as Response });
+  bench.deliver(second.conn, { kind: "response", id: second.id, response: response as Response });
   expect(bench.stopped).toBe(false);
   for (let second = 0; second < 5; second++) bench.wait(1_000);
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: false, why: "rejected" });
@@ -110,7 +110,7 @@ test("fails within seconds when a server responds that it has a newer version", 
 
 test("closes the connection when a response is malformed", () => {
   const bench = new Bench(["a"]);
-  const [asked] = bench.asked;
+  const [asked] = bench.uploadRequests;
   if (asked === undefined) throw new Error("no upload request was sent");
   const bytes = encodeFrame({
     kind: "response",
@@ -140,11 +140,11 @@ test("responds to a malformed request with an error", () => {
 test("fails the upload when a server aborts, without retrying or waiting for that server", () => {
   const bench = new Bench(["a"]);
   const conns = [bench.accept(0), bench.accept(1)] as const;
-  const asked = bench.asked.length;
-  bench.receipt(conns[0], 1, "disk_full");
+  const asked = bench.uploadRequests.length;
+  bench.sendReceipt(conns[0], 1, "disk_full");
   expect(bench.stopped).toBe(false);
-  bench.receipt(conns[1], 2, null);
-  expect(bench.asked).toHaveLength(asked);
+  bench.sendReceipt(conns[1], 2, null);
+  expect(bench.uploadRequests).toHaveLength(asked);
   expect(bench.reports.at(-1)).toMatchObject({
     type: "finished",
     ok: false,
@@ -156,36 +156,36 @@ test("fails the upload when a server aborts, without retrying or waiting for tha
 
 test("succeeds when a server first responds with busy and later sends a receipt", () => {
   const bench = new Bench(["a"]);
-  const [first] = bench.asked;
+  const [first] = bench.uploadRequests;
   if (first === undefined) throw new Error("no upload request was sent");
   const refused = { type: "ReplaceDir", accepted: false, reason: "busy", hosts: new Map() } as const;
-  bench.say(first.conn, { kind: "response", id: first.id, response: refused });
+  bench.deliver(first.conn, { kind: "response", id: first.id, response: refused });
   const second = bench.accept(1);
-  bench.receipt(first.conn, 1, null);
-  bench.receipt(second, 2, null);
+  bench.sendReceipt(first.conn, 1, null);
+  bench.sendReceipt(second, 2, null);
   bench.accept(2); // the uploader has retried the busy server
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: true });
 });
 
 test("does not wait for a server that rejected the upload permanently when a peer lists it by name", () => {
   const bench = new Bench(["a"]);
-  const [first, second] = bench.asked;
+  const [first, second] = bench.uploadRequests;
   if (first === undefined || second === undefined) throw new Error("expected upload requests to two servers");
   const of = (conn: ConnId) => bench.state.links.conns.get(conn)?.address;
   const refusing = { machine: "2".padStart(32, "0") as MachineId, name: "second" };
-  bench.names.set(refusing.name, [of(second.conn) as Address]);
+  bench.dnsRecords.set(refusing.name, [of(second.conn) as Address]);
   const hosts = new Map([[refusing.machine, refusing.name]]);
   const accepted = { type: "ReplaceDir", accepted: true, reason: null, hosts } as const;
-  bench.say(first.conn, { kind: "response", id: first.id, response: accepted });
+  bench.deliver(first.conn, { kind: "response", id: first.id, response: accepted });
   const refused = {
     type: "ReplaceDir",
     accepted: false,
     reason: "older_than_present",
     hosts: new Map(),
   } as const;
-  bench.say(second.conn, { kind: "response", id: second.id, response: refused });
+  bench.deliver(second.conn, { kind: "response", id: second.id, response: refused });
   expect(bench.stopped).toBe(false);
-  bench.receipt(first.conn, 1, null);
+  bench.sendReceipt(first.conn, 1, null);
   expect(bench.reports.at(-1)).toMatchObject({
     type: "finished",
     ok: false,
@@ -197,33 +197,33 @@ test("does not wait for a server that rejected the upload permanently when a pee
 
 test("keeps waiting for a listed server that responded with no_config", () => {
   const bench = new Bench(["a"]);
-  const [first, second] = bench.asked;
+  const [first, second] = bench.uploadRequests;
   if (first === undefined || second === undefined) throw new Error("expected upload requests to two servers");
-  bench.names.set("second", [bench.state.links.conns.get(second.conn)?.address as Address]);
+  bench.dnsRecords.set("second", [bench.state.links.conns.get(second.conn)?.address as Address]);
   const hosts = new Map([["2".padStart(32, "0") as MachineId, "second"]]);
   const accepted = { type: "ReplaceDir", accepted: true, reason: null, hosts } as const;
-  bench.say(first.conn, { kind: "response", id: first.id, response: accepted });
+  bench.deliver(first.conn, { kind: "response", id: first.id, response: accepted });
   const refused = { type: "ReplaceDir", accepted: false, reason: "no_config", hosts: new Map() } as const;
-  bench.say(second.conn, { kind: "response", id: second.id, response: refused });
-  bench.receipt(first.conn, 1, null);
+  bench.deliver(second.conn, { kind: "response", id: second.id, response: refused });
+  bench.sendReceipt(first.conn, 1, null);
   expect(bench.stopped).toBe(false);
 });
 
 test("does not fail on no_config from the entry points while a peer's name is still resolving", () => {
   const bench = new Bench(["a"]);
-  bench.slow.add("second");
-  bench.names.set("second", ["10.0.0.3:1" as Address]);
+  bench.slowNames.add("second");
+  bench.dnsRecords.set("second", ["10.0.0.3:1" as Address]);
   const hosts = new Map([["3".padStart(32, "0") as MachineId, "second"]]);
-  const first = bench.asked.slice(); // copied, because the loop triggers more requests
+  const first = bench.uploadRequests.slice(); // copied, because the loop triggers more requests
   for (const { conn, id } of first) {
     const refused = { type: "ReplaceDir", accepted: false, reason: "no_config", hosts } as const;
-    bench.say(conn, { kind: "response", id, response: refused });
+    bench.deliver(conn, { kind: "response", id, response: refused });
   }
   bench.mono += 1_000;
   bench.feed({ kind: "wake" });
-  expect([bench.stopped, bench.asked.length]).toEqual([false, 2]);
-  bench.lookedUp();
-  bench.receipt(bench.accept(2), 3, null);
+  expect([bench.stopped, bench.uploadRequests.length]).toEqual([false, 2]);
+  bench.resolveSlowNames();
+  bench.sendReceipt(bench.accept(2), 3, null);
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: true, why: "received" });
 });
 
@@ -233,15 +233,15 @@ test("ignores a receipt for a different image", () => {
   const other = "cd".repeat(32) as ImageId;
   const machine = "1".repeat(32) as MachineId;
   const receipt = { image: other, path: PATH, machine, hostname: "n1", forwarded: false };
-  bench.say(conn, { kind: "notification", notification: { type: "ReceivedImage", ...receipt } });
+  bench.deliver(conn, { kind: "notification", notification: { type: "ReceivedImage", ...receipt } });
   expect(bench.reports.map(({ type }) => type)).not.toContain("received");
 });
 
 test("measures the deadline from the time of signing, so that a long scan does not count", () => {
   const bench = new Bench(["a"], ["a"]);
   bench.mono = UPLOADER_DEFAULTS.deadlineMs * 2;
-  bench.walked();
-  expect(bench.asked).toHaveLength(2);
+  bench.completeDiskRequests();
+  expect(bench.uploadRequests).toHaveLength(2);
   bench.mono += UPLOADER_DEFAULTS.deadlineMs - 1;
   bench.feed({ kind: "wake" });
   expect(bench.stopped).toBe(false);
@@ -252,7 +252,7 @@ test("measures the deadline from the time of signing, so that a long scan does n
 
 test("fails before announcing anything when the index exceeds the message size limit", () => {
   const bench = new Bench(["large"], ["seal_index"]);
-  const [held] = bench.held;
+  const [held] = bench.heldDiskRequests;
   if (held === undefined) throw new Error("expected a seal_index request");
   const text = { length: 101 * 1024 * 1024 } as unknown as Uint8Array<ArrayBuffer>;
   const value: DiskValue = { kind: "sealed", index: { ...BODY, image: IMAGE, textBytes: 0 }, text };
@@ -272,21 +272,21 @@ test("signs after the newest known timestamp, even if the local clock is behind"
 const INDEX = new Uint8Array(3); // the index text that the test bench produces
 const ready = (confirm: Confirm): Bench => {
   const bench = new Bench(["a"], [], 0, confirm);
-  for (const [at, conn] of [bench.accept(0), bench.accept(1)].entries()) bench.receipt(conn, at + 1, null);
+  for (const [at, conn] of [bench.accept(0), bench.accept(1)].entries()) bench.sendReceipt(conn, at + 1, null);
   return bench;
 };
 
 test("--confirm requires each server to return the uploaded index, not just a receipt", () => {
   const bench = ready("all");
-  expect(bench.questions).toHaveLength(2);
-  bench.holds(new Uint8Array([0, 0, 1]));
-  bench.holds(INDEX, { isOwing: true }); // the `after` hook is still running
+  expect(bench.confirmRequests).toHaveLength(2);
+  bench.respondWithIndex(new Uint8Array([0, 0, 1]));
+  bench.respondWithIndex(INDEX, { isOwing: true }); // the `after` hook is still running
   bench.wait(60_000);
-  expect([bench.stopped, bench.questions.length]).toEqual([false, 2]);
-  bench.holds(INDEX);
+  expect([bench.stopped, bench.confirmRequests.length]).toEqual([false, 2]);
+  bench.respondWithIndex(INDEX);
   bench.wait(2_000);
-  expect([bench.stopped, bench.questions.length]).toEqual([false, 1]);
-  bench.holds(INDEX);
+  expect([bench.stopped, bench.confirmRequests.length]).toEqual([false, 1]);
+  bench.respondWithIndex(INDEX);
   expect(bench.reports.filter(({ type }) => type === "confirmed")).toMatchObject([
     { servers: 1 },
     { servers: 2 },
@@ -296,42 +296,42 @@ test("--confirm requires each server to return the uploaded index, not just a re
 
 test("--confirm N counts a server with several addresses once", () => {
   const bench = new Bench(["a"], [], 0, 2);
-  const [first] = bench.asked;
+  const [first] = bench.uploadRequests;
   if (first === undefined) throw new Error("no upload request was sent");
-  bench.names.set("twice", ADDRESSES);
+  bench.dnsRecords.set("twice", ADDRESSES);
   const hosts = new Map([["1".padStart(32, "0") as MachineId, "twice"]]);
   const accepted = { type: "ReplaceDir", accepted: true, reason: null, hosts } as const;
-  bench.say(first.conn, { kind: "response", id: first.id, response: accepted });
-  bench.receipt(first.conn, 1, null);
+  bench.deliver(first.conn, { kind: "response", id: first.id, response: accepted });
+  bench.sendReceipt(first.conn, 1, null);
   bench.wait(2_000);
-  for (let left = bench.questions.length; left > 0; left--) bench.holds(INDEX);
+  for (let left = bench.confirmRequests.length; left > 0; left--) bench.respondWithIndex(INDEX);
   expect(bench.reports.filter(({ type }) => type === "confirmed").at(-1)).toMatchObject({ servers: 1 });
   expect(bench.stopped).toBe(false);
   const two = ready(2);
-  two.holds(INDEX);
+  two.respondWithIndex(INDEX);
   expect(two.stopped).toBe(false);
-  two.holds(INDEX);
+  two.respondWithIndex(INDEX);
   expect([two.stopped, succeeded(two.state)]).toEqual([true, true]);
 });
 
 test("--confirm all includes servers known only from peers, and waits for an unresolvable one until the deadline", () => {
   const bench = new Bench(["a"], [], 0, "all");
-  const [first] = bench.asked;
+  const [first] = bench.uploadRequests;
   if (first === undefined) throw new Error("no upload request was sent");
-  bench.names.set("third", ["10.0.0.3:1" as Address]);
+  bench.dnsRecords.set("third", ["10.0.0.3:1" as Address]);
   const hosts = new Map([
     ["3".repeat(32) as MachineId, "third"],
     ["4".repeat(32) as MachineId, "nowhere"],
   ]);
   const accepted = { type: "ReplaceDir", accepted: true, reason: null, hosts } as const;
-  bench.say(first.conn, { kind: "response", id: first.id, response: accepted });
-  bench.receipt(first.conn, 1, null);
-  bench.receipt(bench.accept(1), 2, null);
+  bench.deliver(first.conn, { kind: "response", id: first.id, response: accepted });
+  bench.sendReceipt(first.conn, 1, null);
+  bench.sendReceipt(bench.accept(1), 2, null);
   bench.wait(250);
-  expect(bench.questions).toHaveLength(2);
+  expect(bench.confirmRequests).toHaveLength(2);
   bench.wait(2_000); // the third server has sent no receipt, so it is polled later
-  expect(bench.questions).toHaveLength(3);
-  for (let left = 3; left > 0; left--) bench.holds(INDEX);
+  expect(bench.confirmRequests).toHaveLength(3);
+  for (let left = 3; left > 0; left--) bench.respondWithIndex(INDEX);
   bench.wait(60_000);
   expect(bench.stopped).toBe(false);
   bench.wait(UPLOADER_DEFAULTS.deadlineMs);
@@ -341,54 +341,54 @@ test("--confirm all includes servers known only from peers, and waits for an unr
 test("--confirm all fails without waiting when one server has aborted and the others have confirmed", () => {
   const bench = new Bench(["a"], [], 0, "all");
   const conns = [bench.accept(0), bench.accept(1)] as const;
-  bench.receipt(conns[0], 1, "disk_full");
-  bench.receipt(conns[1], 2, null);
-  for (const { conn } of bench.questions.slice()) bench.holds(conn === conns[1] ? INDEX : null);
+  bench.sendReceipt(conns[0], 1, "disk_full");
+  bench.sendReceipt(conns[1], 2, null);
+  for (const { conn } of bench.confirmRequests.slice()) bench.respondWithIndex(conn === conns[1] ? INDEX : null);
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: false, why: "rejected" });
   expect(bench.stopped).toBe(true);
 });
 
 test("--confirm all succeeds when a server first rejects the upload and later confirms the image", () => {
   const bench = new Bench(["a"], [], 0, "all");
-  const [first, second] = bench.asked;
+  const [first, second] = bench.uploadRequests;
   if (first === undefined || second === undefined) throw new Error("expected upload requests to two servers");
   const of = (conn: ConnId) => bench.state.links.conns.get(conn)?.address;
-  bench.names.set("first", [of(first.conn) as Address]);
+  bench.dnsRecords.set("first", [of(first.conn) as Address]);
   const met = { accepted: false, reason: "already_uploading_different_version", hosts: new Map() } as const;
-  bench.say(first.conn, { kind: "response", id: first.id, response: { type: "ReplaceDir", ...met } });
+  bench.deliver(first.conn, { kind: "response", id: first.id, response: { type: "ReplaceDir", ...met } });
   const hosts = new Map([["1".padStart(32, "0") as MachineId, "first"]]);
   const accepted = { type: "ReplaceDir", accepted: true, reason: null, hosts } as const;
-  bench.say(second.conn, { kind: "response", id: second.id, response: accepted });
-  bench.receipt(second.conn, 2, null);
+  bench.deliver(second.conn, { kind: "response", id: second.id, response: accepted });
+  bench.sendReceipt(second.conn, 2, null);
   bench.wait(2_000);
-  expect(bench.questions).toHaveLength(2);
-  bench.holds(INDEX);
+  expect(bench.confirmRequests).toHaveLength(2);
+  bench.respondWithIndex(INDEX);
   expect(bench.stopped).toBe(false);
-  bench.holds(INDEX);
+  bench.respondWithIndex(INDEX);
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: true, why: "received" });
   expect([bench.stopped, succeeded(bench.state)]).toEqual([true, true]);
 });
 
 test("--confirm N waits while a conflicting image may still win, and fails once the upload is superseded", () => {
   const bench = new Bench(["a"], [], 0, 1);
-  const [first, second] = bench.asked;
+  const [first, second] = bench.uploadRequests;
   if (first === undefined || second === undefined) throw new Error("expected upload requests to two servers");
   const met = { accepted: false, reason: "replace_doesnt_match_index", hosts: new Map() } as const;
-  bench.say(first.conn, { kind: "response", id: first.id, response: { type: "ReplaceDir", ...met } });
-  bench.receipt(bench.accept(1), 2, null);
+  bench.deliver(first.conn, { kind: "response", id: first.id, response: { type: "ReplaceDir", ...met } });
+  bench.sendReceipt(bench.accept(1), 2, null);
   bench.wait(2_000);
-  const answers = bench.questions.splice(0);
+  const answers = bench.confirmRequests.splice(0);
   for (const { conn, id } of answers) {
     const data = conn === second.conn ? INDEX : null;
-    bench.say(conn, { kind: "response", id, response: { type: "GetIndexAt", data, hosts: new Map() } });
+    bench.deliver(conn, { kind: "response", id, response: { type: "GetIndexAt", data, hosts: new Map() } });
   }
   expect([answers.length, bench.stopped]).toEqual([2, false]);
-  bench.receipt(second.conn, 2, "superseded_by_newer");
+  bench.sendReceipt(second.conn, 2, "superseded_by_newer");
   expect(bench.reports.at(-1)).toMatchObject({ type: "finished", ok: false, why: "rejected" });
 });
 
 /**
- * Returns a test bench with receipts from both entry points and a forwarded receipt from `machine`. `names` adds DNS
+ * Returns a test bench with receipts from both entry points and a forwarded receipt from `machine`. `dnsRecords` adds DNS
  * records.
  */
 function withReceiptOf(
@@ -397,11 +397,11 @@ function withReceiptOf(
   names: Readonly<Record<string, Address>>,
 ): Bench {
   const bench = new Bench(["a"], [], 0, "all");
-  for (const [name, address] of Object.entries(names)) bench.names.set(name, [address]);
+  for (const [name, address] of Object.entries(names)) bench.dnsRecords.set(name, [address]);
   const conns = [bench.accept(0), bench.accept(1)] as const;
   const receipt = { image: IMAGE, path: PATH, machine, hostname, forwarded: true };
-  bench.say(conns[0], { kind: "notification", notification: { type: "ReceivedImage", ...receipt } });
-  for (const [at, conn] of conns.entries()) bench.receipt(conn, at + 1, null);
+  bench.deliver(conns[0], { kind: "notification", notification: { type: "ReceivedImage", ...receipt } });
+  for (const [at, conn] of conns.entries()) bench.sendReceipt(conn, at + 1, null);
   bench.wait(250);
   return bench;
 }
@@ -409,22 +409,22 @@ const THIRD = "3".padStart(32, "0") as MachineId;
 
 test("--confirm all includes a server known only from a forwarded receipt, and contacts it by its host name", () => {
   const bench = withReceiptOf(THIRD, "third", { third: "10.0.0.3:1" as Address });
-  expect(bench.questions).toHaveLength(3);
-  bench.holds(INDEX);
-  bench.holds(INDEX);
+  expect(bench.confirmRequests).toHaveLength(3);
+  bench.respondWithIndex(INDEX);
+  bench.respondWithIndex(INDEX);
   expect(bench.stopped).toBe(false);
-  bench.holds(INDEX);
+  bench.respondWithIndex(INDEX);
   expect([bench.stopped, succeeded(bench.state)]).toEqual([true, true]);
 });
 
 test("contacts a server by the name that its peers use when its own host name does not resolve", () => {
   const bench = withReceiptOf(THIRD, "third", { "third.example.org": "10.0.0.3:1" as Address });
-  expect(bench.questions).toHaveLength(2);
+  expect(bench.confirmRequests).toHaveLength(2);
   const hosts = new Map([[THIRD, "third.example.org"]]);
-  for (const { conn, id } of bench.questions.splice(0))
-    bench.say(conn, { kind: "response", id, response: { type: "GetIndexAt", data: INDEX, hosts } });
-  expect([bench.stopped, bench.questions.length]).toEqual([false, 1]);
-  bench.holds(INDEX);
+  for (const { conn, id } of bench.confirmRequests.splice(0))
+    bench.deliver(conn, { kind: "response", id, response: { type: "GetIndexAt", data: INDEX, hosts } });
+  expect([bench.stopped, bench.confirmRequests.length]).toEqual([false, 1]);
+  bench.respondWithIndex(INDEX);
   expect([bench.stopped, succeeded(bench.state)]).toEqual([true, true]);
 });
 
@@ -434,39 +434,39 @@ test("contacts a server at the address that its peers report when no name resolv
   const machines = new Map(
     [...ADDRESSES, third].map((address, at) => [address, `${at + 1}`.padStart(32, "0")]),
   );
-  const answer = bench.around;
-  bench.around = (address, path) => {
+  const answer = bench.surveyPage;
+  bench.surveyPage = (address, path) => {
     const page = answer(address, path);
     if (path === "/status/") return { ...page, machine_id: machines.get(address) };
     return path === "/peers/" ? { [THIRD]: { id: THIRD, addr: third, hostname: "third" } } : page;
   };
-  bench.holds(INDEX);
-  bench.holds(INDEX);
+  bench.respondWithIndex(INDEX);
+  bench.respondWithIndex(INDEX);
   bench.wait(3_000);
-  expect([bench.stopped, bench.questions.length]).toEqual([false, 1]);
-  bench.holds(INDEX);
+  expect([bench.stopped, bench.confirmRequests.length]).toEqual([false, 1]);
+  bench.respondWithIndex(INDEX);
   bench.wait(10_000);
   expect([bench.stopped, succeeded(bench.state)]).toEqual([true, true]);
 });
 
 test("requires separate confirmations from two servers that share a name", () => {
   const bench = new Bench(["a"], [], 0, 2);
-  const [first] = bench.asked;
+  const [first] = bench.uploadRequests;
   if (first === undefined) throw new Error("no upload request was sent");
-  bench.names.set("all.example.org", ADDRESSES);
+  bench.dnsRecords.set("all.example.org", ADDRESSES);
   const hosts = new Map([1, 2].map((each) => [`${each}`.padStart(32, "0") as MachineId, "all.example.org"]));
   const accepted = { type: "ReplaceDir", accepted: true, reason: null, hosts } as const;
-  bench.say(first.conn, { kind: "response", id: first.id, response: accepted });
-  bench.receipt(first.conn, 1, null);
+  bench.deliver(first.conn, { kind: "response", id: first.id, response: accepted });
+  bench.sendReceipt(first.conn, 1, null);
   bench.wait(2_000);
-  const answers = bench.questions.splice(0);
+  const answers = bench.confirmRequests.splice(0);
   for (const { conn, id } of answers) {
     const data = conn === first.conn ? INDEX : null;
-    bench.say(conn, { kind: "response", id, response: { type: "GetIndexAt", data, hosts } });
+    bench.deliver(conn, { kind: "response", id, response: { type: "GetIndexAt", data, hosts } });
   }
   expect(bench.stopped).toBe(false);
   bench.wait(2_000);
-  bench.holds(INDEX);
+  bench.respondWithIndex(INDEX);
   bench.wait(2_000);
   expect([bench.stopped, succeeded(bench.state)]).toEqual([true, true]);
 });
@@ -474,29 +474,29 @@ test("requires separate confirmations from two servers that share a name", () =>
 test("stops tracking servers beyond the limit, and then does not treat --confirm all as satisfied", () => {
   const bench = new Bench(["a"], [], 0, "all");
   const [transfer] = bench.state.transfers;
-  const [first] = bench.asked;
+  const [first] = bench.uploadRequests;
   if (first === undefined || transfer === undefined) throw new Error("no upload request was sent");
   const machine = (at: number) => `1${at.toString(16).padStart(31, "0")}` as MachineId;
   const hosts = new Map(Array.from({ length: 10_000 }, (_, at) => [machine(at), "one"]));
-  bench.names.set("one", [bench.state.links.conns.get(first.conn)?.address as Address]);
+  bench.dnsRecords.set("one", [bench.state.links.conns.get(first.conn)?.address as Address]);
   const accepted = { type: "ReplaceDir", accepted: true, reason: null, hosts } as const;
-  bench.say(first.conn, { kind: "response", id: first.id, response: accepted });
+  bench.deliver(first.conn, { kind: "response", id: first.id, response: accepted });
   for (const type of ["ReceivedImage", "AbortedImage"] as const)
     for (let at = 10_000; at < 10_010; at++) {
       const receipt = { image: IMAGE, path: PATH, machine: machine(at), hostname: "n", forwarded: true };
-      bench.say(first.conn, { kind: "notification", notification: { type, reason: "io", ...receipt } });
+      bench.deliver(first.conn, { kind: "notification", notification: { type, reason: "io", ...receipt } });
     }
-  expect([transfer.discovered.size, transfer.done.size, transfer.aborted.size]).toEqual([10_000, 0, 0]);
-  expect([transfer.isCrowded, bench.stopped]).toEqual([true, false]);
+  expect([transfer.discovered.size, transfer.receipts.size, transfer.aborted.size]).toEqual([10_000, 0, 0]);
+  expect([transfer.hasTooManyServers, bench.stopped]).toEqual([true, false]);
 });
 
 test("polls a server that is missing the image with backoff, and immediately after its receipt", () => {
   const bench = new Bench(["a"], [], 0, "all");
-  bench.receipt(bench.accept(0), 1, null);
+  bench.sendReceipt(bench.accept(0), 1, null);
   const second = bench.accept(1);
   const answer = (): number => {
-    const answered = bench.questions.length;
-    while (bench.questions.length > 0) bench.holds(null);
+    const answered = bench.confirmRequests.length;
+    while (bench.confirmRequests.length > 0) bench.respondWithIndex(null);
     return answered;
   };
   answer(); // the request that followed the first receipt
@@ -507,8 +507,8 @@ test("polls a server that is missing the image with backoff, and immediately aft
   }
   expect(asked).toBeGreaterThan(2 * 8);
   expect(asked).toBeLessThan(2 * 16); // without backoff it would be 2 * 150
-  bench.receipt(second, 2, null);
-  expect(bench.questions.filter(({ conn }) => conn === second)).toHaveLength(1);
+  bench.sendReceipt(second, 2, null);
+  expect(bench.confirmRequests.filter(({ conn }) => conn === second)).toHaveLength(1);
   answer();
   bench.wait(1_999);
   expect(answer()).toBe(0);
@@ -519,7 +519,7 @@ test("polls a server that is missing the image with backoff, and immediately aft
 test("fails after a short grace period once the upload is superseded by a newer version", () => {
   const bench = new Bench(["a"]);
   const conns = [bench.accept(0), bench.accept(1)] as const;
-  bench.receipt(conns[0], 1, "superseded_by_newer");
+  bench.sendReceipt(conns[0], 1, "superseded_by_newer");
   bench.wait(1_000);
   expect(bench.stopped).toBe(false); // the other server may still report its reason
   bench.wait(3_000);

@@ -191,7 +191,7 @@ test("JSON output reports rejections with the reason code, a message and the key
 test("JSON output reports an error as an object and repeats its reason in the result", () => {
   const stdout = keep();
   const voice = createJson({ ...COMMON, stdout });
-  voice.trouble("keys", "id_x: no such file");
+  voice.error("keys", "id_x: no such file");
   voice.result(2, 5);
   const [error, result] = stdout.text.trimEnd().split("\n");
   expect(JSON.parse(error ?? "")).toEqual({ type: "error", reason: "keys", message: "id_x: no such file" });
@@ -263,7 +263,7 @@ test("escapes newlines and control characters in text from a server", () => {
   lines.data(said, null);
   lines.note(said);
   lines.fail("unreachable", said, 69);
-  lines.trouble("remote", said);
+  lines.error("remote", said);
   const written = (stdout.text + stderr.text).split("\n");
   expect(written).toHaveLength(5);
   for (const line of written) expect(line).toMatch(/^[\x20-\x7e]*$/);

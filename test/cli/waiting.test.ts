@@ -46,21 +46,21 @@ class Cluster {
       });
     }
     const bench = (this.bench = new Bench(["a"], [], 0, confirm));
-    bench.around = (address, path) => this.#page(address, path);
-    bench.names.set("pool", pool.map(addressOf));
-    bench.far.add(addressOf(3)); // the upload connection hangs; later page requests fail at once (see `wait`)
-    for (const { conn, id } of bench.asked.splice(0)) {
+    bench.surveyPage = (address, path) => this.#page(address, path);
+    bench.dnsRecords.set("pool", pool.map(addressOf));
+    bench.blackholed.add(addressOf(3)); // the upload connection hangs; later page requests fail at once (see `wait`)
+    for (const { conn, id } of bench.uploadRequests.splice(0)) {
       const number = this.#numberAt(bench.state.links.conns.get(conn)?.address);
       const { peers } = this.server(number);
       const hosts = new Map(peers.map((each) => [idOf(each), "pool"]));
       const addresses = new Map(peers.map((each) => [idOf(each), addressOf(each)]));
       const details = { machine: idOf(number), port: 1, addresses };
       const response = { type: "ReplaceDir", accepted: true, reason: null, hosts, details } as const;
-      bench.say(conn, { kind: "response", id, response });
+      bench.deliver(conn, { kind: "response", id, response });
       this.conns[number] = conn;
     }
-    bench.far.clear();
-    bench.deaf = true;
+    bench.blackholed.clear();
+    bench.refusesConnections = true;
   }
 
   server(number: number): Server {
@@ -71,8 +71,8 @@ class Cluster {
 
   /** Sends the receipts of servers 1 and 2, and their confirmations if any are requested. */
   deliver(): this {
-    for (const number of [1, 2]) this.bench.receipt(this.conns[number] as ConnId, number, null);
-    while (this.bench.questions.length > 0) this.bench.holds(INDEX);
+    for (const number of [1, 2]) this.bench.sendReceipt(this.conns[number] as ConnId, number, null);
+    while (this.bench.confirmRequests.length > 0) this.bench.respondWithIndex(INDEX);
     return this;
   }
 
@@ -86,7 +86,7 @@ class Cluster {
   wait(seconds: number): void {
     for (let tick = 0; tick < seconds * 2; tick++) {
       this.bench.wait(500);
-      for (const { op, address, path } of this.bench.pages.splice(0)) {
+      for (const { op, address, path } of this.bench.pageRequests.splice(0)) {
         const page = this.#page(address, path);
         const body = page === null ? null : new TextEncoder().encode(JSON.stringify(page));
         this.bench.feed({ kind: "http_got", op, body });
@@ -218,14 +218,14 @@ test("keeps the host name of a server after it stops responding", () => {
 
 test("reports a stopped server as unreachable before a slow survey has ended", () => {
   const cluster = new Cluster().deliver();
-  cluster.bench.far.add(addressOf(1));
+  cluster.bench.blackholed.add(addressOf(1));
   cluster.wait(5);
   expect(cluster.causesOf(3)).toEqual(["unreachable"]);
 });
 
 test("drops servers that are removed together, although they listed each other", () => {
   const cluster = new Cluster();
-  cluster.bench.receipt(cluster.conns[1] as ConnId, 1, null);
+  cluster.bench.sendReceipt(cluster.conns[1] as ConnId, 1, null);
   cluster.wait(4);
   cluster.server(2).isUp = false;
   cluster.remove(2, 1);
@@ -245,7 +245,7 @@ test("waits for the server that replaces a removed one", () => {
   expect([cluster.outcome, changes]).toEqual(["waiting", [`joined ${addressOf(4)}`, `left ${addressOf(3)}`]]);
   const receipt = { image: IMAGE, path: PATH, machine: idOf(4), hostname: "pool", forwarded: true };
   const notification = { type: "ReceivedImage", ...receipt } as const;
-  cluster.bench.say(cluster.conns[1] as ConnId, { kind: "notification", notification });
+  cluster.bench.deliver(cluster.conns[1] as ConnId, { kind: "notification", notification });
   expect(cluster.outcome).toBe("succeeded");
 });
 
@@ -296,7 +296,7 @@ test("names a server that has a receipt but has not confirmed, while waiting and
   const cluster = new Cluster("all").deliver();
   const receipt = { image: IMAGE, path: PATH, machine: idOf(3), hostname: "pool", forwarded: true };
   const notification = { type: "ReceivedImage", ...receipt } as const;
-  cluster.bench.say(cluster.conns[1] as ConnId, { kind: "notification", notification });
+  cluster.bench.deliver(cluster.conns[1] as ConnId, { kind: "notification", notification });
   cluster.wait(8);
   expect(cluster.causesOf(3)).toEqual(["unconfirmed"]);
   cluster.bench.wait(1_800_000);
@@ -326,7 +326,7 @@ function withIndirectServer(confirm: Confirm | null, about: string): Cluster {
   for (const { job } of bench.state.transfers) Object.assign(job, { oldImage: "cd".repeat(32) });
   const conn = bench.state.links.dialled.get(addressOf(3)) as ConnId;
   bench.feed({ kind: "conn_closed", conn, why: "refused" });
-  bench.deaf = false;
+  bench.refusesConnections = false;
   Object.assign(cluster.server(3), { isUp: true, status: { problems: [{ about, what: "no space" }] } });
   return cluster;
 }
@@ -336,13 +336,13 @@ test.each(MODES)("with --confirm %s, offers the upload to a server with a downlo
     const cluster = withIndirectServer(confirm, `download ${PATH}`);
     const { bench } = cluster;
     cluster.wait(15);
-    expect(bench.asked, "before any server has committed the version").toEqual([]);
+    expect(bench.uploadRequests, "before any server has committed the version").toEqual([]);
     cluster.deliver().wait(1);
-    expect(bench.asked).toHaveLength(1);
+    expect(bench.uploadRequests).toHaveLength(1);
     expect(bench.requests.findLast(({ type }) => type === "ReplaceDir")).toMatchObject({ oldImage: null });
     // If the server does not abort, its reported problem concerned an earlier version.
-    bench.receipt(bench.accept(0), 3, abort);
-    while (bench.questions.length > 0) bench.holds(abort === null ? INDEX : null);
+    bench.sendReceipt(bench.accept(0), 3, abort);
+    while (bench.confirmRequests.length > 0) bench.respondWithIndex(abort === null ? INDEX : null);
     cluster.wait(1);
     expect(cluster.outcome).toBe(abort === null ? "succeeded" : "failed");
     expect(cluster.reports("aborted").map(({ reason }) => reason)).toEqual(abort === null ? [] : [abort]);
@@ -352,5 +352,5 @@ test.each(MODES)("with --confirm %s, offers the upload to a server with a downlo
 test("does not offer the upload to a server whose problem concerns another path", () => {
   const cluster = withIndirectServer(null, "download /site/other").deliver();
   cluster.wait(10);
-  expect([cluster.outcome, cluster.bench.asked]).toEqual(["waiting", []]);
+  expect([cluster.outcome, cluster.bench.uploadRequests]).toEqual(["waiting", []]);
 });

@@ -61,7 +61,7 @@ test("a running routine finishes in the moved directory, whose handle is closed 
   while (resume(fs, program).kind === "paused");
   expect([at("moved"), at("images")]).toEqual([["first", "second"], ["other"]]);
   expect(held()).toHaveLength(1);
-  fs.atRest();
+  fs.onIdle();
   expect(held()).toHaveLength(0);
 });
 

@@ -60,16 +60,16 @@ test.each(folders)(
       try {
         for (const [at, step] of steps.entries()) {
           const where = `step ${at}, ${step.call}: `;
-          expect(where + simulated.take(step)).toBe(where + real.take(step));
+          expect(where + simulated.perform(step)).toBe(where + real.perform(step));
           // Two changes within one tick of a real clock share a timestamp, so the real disk may show fewer changes.
           const changed = simulated.changed();
           const missed = real.changed().filter((handle) => !changed.includes(handle));
           expect(`${where}times of open file ${String(missed)}`).toBe(`${where}times of open file `);
         }
-        expect(simulated.all().join("\n")).toBe(real.all().join("\n"));
+        expect(simulated.describeAll().join("\n")).toBe(real.describeAll().join("\n"));
       } finally {
-        simulated.end();
-        real.end();
+        simulated.closeAll();
+        real.closeAll();
         for (const fs of systems) end(fs, root);
       }
     });

@@ -106,7 +106,7 @@ export class Side {
   }
 
   /** Performs a step, and describes its result in a form that is comparable across file systems. */
-  take(taken: Step): string {
+  perform(taken: Step): string {
     const places = Object.entries(taken).map(([member, value]) => [
       member,
       HANDLES.includes(member) ? this.#open[Number(value) % this.#open.length] : value,
@@ -137,7 +137,7 @@ export class Side {
   }
 
   /** Describes every entry below the top directory and every open handle. Equal numbers denote the same inode. */
-  all(): readonly string[] {
+  describeAll(): readonly string[] {
     const files = new Map<string, number>();
     const numberOf = ({ identity }: FileStat): number => {
       const number = files.get(identity) ?? files.size;
@@ -165,7 +165,7 @@ export class Side {
   }
 
   /** Closes every handle that a step has opened. */
-  end(): void {
+  closeAll(): void {
     for (const handle of this.#open.splice(1)) this.#fs.perform({ call: "close", handle });
   }
 

@@ -25,7 +25,7 @@ test.each([
 ])("%s sets %s in a valid directory configuration", (page, option) => {
   const text = PACKAGED_DIRECTORY + findExample(page, option);
   const parsed = parseDirectoryFile("site.yaml", "site", Buffer.from(text));
-  expect((parsed.ok ? parsed.doubts : parsed.problems).map(printProblem)).toEqual([]);
+  expect((parsed.ok ? parsed.warnings : parsed.problems).map(printProblem)).toEqual([]);
 });
 
 test.each([
@@ -34,5 +34,5 @@ test.each([
   ["docs/reference/behaviour.md", "directories"],
 ])("%s sets %s in a valid server.yaml", (page, option) => {
   const parsed = parseServerFile("server.yaml", Buffer.from(findExample(page, option)));
-  expect((parsed.ok ? parsed.doubts : parsed.problems).map(printProblem)).toEqual([]);
+  expect((parsed.ok ? parsed.warnings : parsed.problems).map(printProblem)).toEqual([]);
 });

@@ -53,14 +53,14 @@ test.skipIf(!canMount)(
       renameSync(mounts.at("mnt", "/a"), mounts.at("mnt", "/b"));
       appendFileSync(mounts.at("mnt", "/d/large"), "more");
       chmodSync(mounts.at("mnt", "/program"), 0o755);
-      const { status, stderr } = await mounts.later("commit", "mnt");
+      const { status, stderr } = await mounts.control("commit", "mnt");
       expect([status, stderr]).toEqual([0, expect.any(String)]);
       expect(old.tree("/site/current")).toEqual({
         "/b": "one",
         "/program*": "#!/bin/sh\n",
         "/d/large": `${LARGE}more`,
       });
-      expect((await mounts.later("end", "mnt")).status).toBe(0);
+      expect((await mounts.control("end", "mnt")).status).toBe(0);
     } finally {
       mounts.close();
     }

@@ -47,9 +47,9 @@ function uploadSteadily(): Uploads {
   const tree = rig.path("tree");
   mkdirSync(tree, { recursive: true });
   const results: string[] = [];
-  const run = { isOver: false };
+  const run = { isAbandoned: false };
   const ended = (async () => {
-    while (!run.isOver) {
+    while (!run.isAbandoned) {
       const server = SERVERS[results.length % SERVERS.length] ?? 1;
       writeFileSync(join(tree, "file"), `version ${results.length}`);
       const { status, stderr } = await rig.sync("--replace", `${tree}:/site/x`, rig.addressOf(server));
@@ -60,7 +60,7 @@ function uploadSteadily(): Uploads {
   return {
     results,
     stop() {
-      run.isOver = true;
+      run.isAbandoned = true;
       return ended;
     },
   };

@@ -215,11 +215,11 @@ test.runIf(existsSync("/dev/fuse") && process.geteuid?.() === 0)(
       await mounts.mount("mounted", "--write");
       expect(readFileSync(mounts.at("mounted", "/b.txt"), "utf8")).toBe("second");
       writeFileSync(mounts.at("mounted", "/a.txt"), "by commit");
-      expect(await mounts.later("commit", "mounted")).toMatchObject({ status: 0 });
+      expect(await mounts.control("commit", "mounted")).toMatchObject({ status: 0 });
       await arrived("by commit");
       writeFileSync(mounts.at("mounted", "/a.txt"), "after a kill");
       process.kill(await mounts.pidOf("mounted"), "SIGKILL");
-      expect(await mounts.later("end", "mounted")).toMatchObject({ status: 0 });
+      expect(await mounts.control("end", "mounted")).toMatchObject({ status: 0 });
       await arrived("after a kill");
     } finally {
       mounts.close();

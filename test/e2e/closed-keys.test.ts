@@ -45,7 +45,7 @@ function run(words: readonly string[], environment: Record<string, string>, serv
 }
 
 /** Creates a home directory with a passphrase-protected key, and a slow SSH_ASKPASS script that counts its prompts. */
-function lockedHome(): { readonly environment: Record<string, string>; readonly asked: () => number } {
+function lockedHome(): { readonly environment: Record<string, string>; readonly promptCount: () => number } {
   const home = rig.path(`locked-${Math.random().toString(36).slice(2)}`);
   mkdirSync(`${home}/.ssh`, { recursive: true });
   const file = `${home}/.ssh/id_ed25519`;
@@ -56,7 +56,7 @@ function lockedHome(): { readonly environment: Record<string, string>; readonly 
   chmodSync(program, 0o755);
   return {
     environment: { HOME: home, SSH_ASKPASS: program, SSH_ASKPASS_REQUIRE: "force" },
-    asked: () =>
+    promptCount: () =>
       existsSync(`${home}/asked`) ? readFileSync(`${home}/asked`, "utf8").split("\n").length - 1 : 0,
   };
 }
@@ -64,7 +64,7 @@ function lockedHome(): { readonly environment: Record<string, string>; readonly 
 test.each([["cat", "-f", "/file"], ["status"], ["audit"]])(
   "%s prompts for the passphrase once and does not time out on a slow user",
   async (...words) => {
-    const { environment, asked } = lockedHome();
+    const { environment, promptCount: asked } = lockedHome();
     const ended = await run(words, environment);
     expect(ended, ended.stderr).toMatchObject({ status: 0 });
     expect(asked()).toBe(1);
@@ -73,7 +73,7 @@ test.each([["cat", "-f", "/file"], ["status"], ["audit"]])(
 );
 
 test("does not prompt for a passphrase when the server is in mixed mode, even over TLS", async () => {
-  const { environment, asked } = lockedHome();
+  const { environment, promptCount: asked } = lockedHome();
   for (const more of [[], ["--cluster", CLUSTER.id]]) {
     const ended = await run(["cat", ...more, "-f", "/file"], environment, 2);
     expect(ended, ended.stderr).toMatchObject({ status: 0, stdout: "content" });

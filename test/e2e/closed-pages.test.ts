@@ -69,7 +69,7 @@ test("shows a user a base directory of another server only if their key may read
   await Promise.all(
     ["/cluster/dirs/", "/cluster/configs/", ...relayed].map(async (path) => {
       await until(`the token sees all on ${path}`, async () =>
-        (await rig.answer(1, path)).body.includes("secret"),
+        (await rig.fetchPage(1, path)).body.includes("secret"),
       );
       let page = "";
       await until(`the user sees shared on ${path}`, async () =>

@@ -81,7 +81,7 @@ const INTERRUPT = "\u0003"; // The Ctrl-C character.
 async function editAtTerminal(
   script: string,
   answers: readonly (readonly [question: RegExp, answer: string])[],
-): Promise<{ readonly status: number | null; readonly shown: string }> {
+): Promise<{ readonly status: number | null; readonly output: string }> {
   const words = rig.signed("edit", "-d", "/site/current", "-f", "/data.json", rig.addressOf(2));
   const child = rig.spawnAtTerminal(words, editor(script));
   let shown = "";
@@ -96,7 +96,7 @@ async function editAtTerminal(
     seen = shown.length;
     child.stdin?.write(answer === INTERRUPT ? answer : `${answer}\n`);
   }
-  return { status: await ended, shown };
+  return { status: await ended, output: shown };
 }
 
 async function everywhere(path: string, content: Buffer): Promise<void> {
@@ -338,7 +338,7 @@ describe("edit in a terminal", () => {
   const upload = /Upload it to \/site\/current\? /;
   test("shows a diff and prompts before uploading, and saves the edits locally if the user declines", async () => {
     const content = readFileSync(current(1, "/data.json"));
-    const { status, shown } = await editAtTerminal(`echo other > "$1"`, [[upload, "n"]]);
+    const { status, output: shown } = await editAtTerminal(`echo other > "$1"`, [[upload, "n"]]);
     expect(status).toBe(1);
     expect(shown).toMatch(
       /--- \/data\.json\r\n\+\+\+ \/data\.json \(edited\)\r\n@@ .*@@\r\n-.*\r\n\+other\r\n/,
@@ -348,7 +348,7 @@ describe("edit in a terminal", () => {
   });
 
   test("prints where the edits are saved when the user presses Ctrl-C at the prompt", async () => {
-    const { status, shown } = await editAtTerminal(`echo other > "$1"`, [[upload, INTERRUPT]]);
+    const { status, output: shown } = await editAtTerminal(`echo other > "$1"`, [[upload, INTERRUPT]]);
     expect(status).toBe(130);
     expect(textKept({ status, stdout: "", stderr: shown })).toBe("other\n");
   });
@@ -360,7 +360,7 @@ describe("edit in a terminal", () => {
       [/superseded: .*Apply your change to it\? /, "y"],
       [upload, "yes"],
     ] as const;
-    const { status, shown } = await editAtTerminal(script, answers);
+    const { status, output: shown } = await editAtTerminal(script, answers);
     expect({ status, shown }).toMatchObject({ status: 0 });
     await everywhere("/theirs", Buffer.from("again"));
     expect(readFileSync(current(1, "/data.json"), "utf8")).toMatch(/^[0-9]+\n$/);

@@ -81,7 +81,7 @@ test("get creates an identical directory, leaves no temporary files, and refuses
   const ended = await client("get", ...dir, "-o", out, rig.addressOf(1));
   expect(ended).toMatchObject({ status: 0, stdout: expect.stringMatching(/ 9 entries/) });
   expect(readTree(out).digest).toBe(readTree(source).digest);
-  expect(readdirSync(rig.folder).filter((name) => name.startsWith(".tmp"))).toEqual([]);
+  expect(readdirSync(rig.directory).filter((name) => name.startsWith(".tmp"))).toEqual([]);
   const again = await client("get", ...dir, "-o", out, rig.addressOf(1));
   expect(again).toMatchObject({ status: 74, stderr: expect.stringMatching(/already exists/) });
 });

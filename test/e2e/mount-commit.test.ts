@@ -100,7 +100,7 @@ const firstServer = () => ({
 type Mount = {
   readonly version: Version;
   /** Directory with the expected result. Tests make each change both here and in the draft. */
-  readonly seen: string;
+  readonly expectedTree: string;
   readonly changes: string;
   readonly entries: Map<string, DraftEntry>;
   /** Numbers of the blocks that were read from the base version. */
@@ -141,7 +141,7 @@ async function mount(): Promise<Mount> {
     const base = { entry: at, size: entry.kind === "file" ? entry.size : 0 };
     entries.set(entry.path, entry.kind === "file" ? { ...entry, base, local: null } : entry);
   }
-  return { version, seen, changes, entries, blocks };
+  return { version, expectedTree: seen, changes, entries, blocks };
 }
 
 type File = Extract<DraftEntry, { kind: "file" }>;
@@ -156,7 +156,7 @@ function fileAt({ entries }: Mount, path: string): File {
  * Writes bytes to a file in both the draft and the expected tree. They replace any earlier local bytes in the draft.
  */
 function write(mounted: Mount, path: string, from: number, bytes: Buffer): void {
-  const { changes, entries, seen } = mounted;
+  const { changes, entries, expectedTree: seen } = mounted;
   const there = entries.get(path);
   if (there === undefined) writeFileSync(`${seen}${path}`, "");
   const before: File =
@@ -184,13 +184,13 @@ function draftOf({ entries }: Mount): Draft {
     return `${directory === "/" ? "" : directory.replaceAll("/", "\0")}\0\0${name}`;
   };
   const sorted = [...entries.values()].toSorted((a, b) => (keyOf(a) < keyOf(b) ? -1 : 1));
-  return { entries: sorted, isChanged: true, closed: [] };
+  return { entries: sorted, isChanged: true, privatePaths: [] };
 }
 
 type Committed = {
   readonly end: CommitEnd;
   readonly reports: readonly Report[];
-  readonly said: readonly string[];
+  readonly messages: readonly string[];
 };
 
 const commit = (mounted: Mount, redo = 0): Promise<Committed> => commitDraft(mounted, draftOf(mounted), redo);
@@ -206,7 +206,7 @@ async function commitDraft(
   const said: string[] = [];
   const voice = voiceWith({
     report: (report) => void reports.push(report),
-    trouble: (code, message) => void said.push(`${code}: ${message}`),
+    error: (code, message) => void said.push(`${code}: ${message}`),
     note: (line) => void said.push(line),
   });
   const host = `${rig.addressOf(2)}:${rig.port}`;
@@ -234,16 +234,16 @@ async function commitDraft(
   const sent = openSent(`${changes}-sent`);
   const source = {
     directory: "./dir",
-    kept: 'your changes are kept in "./dir"',
+    keptMessage: 'your changes are kept in "./dir"',
     version,
     changes,
     draft,
-    sent,
+    uploadLog: sent,
     cacheBytes: 0,
   };
   const end = await commitChanges(options, source, voice, keys);
   expect(readdirSync(changes), "nothing is left over").toEqual(names);
-  return { end, reports, said };
+  return { end, reports, messages: said };
 }
 
 /** Returns the total number of bytes that the client uploaded. */
@@ -255,9 +255,9 @@ test("reads one block and uploads little more after one byte is appended to a la
   await upload();
   const mounted = await mount();
   write(mounted, "/large", LARGE_BYTES, Buffer.from("x"));
-  const { end, reports, said } = await commit(mounted);
+  const { end, reports, messages: said } = await commit(mounted);
   expect(end, said.join("\n")).toMatchObject({ kind: "made", status: 0 });
-  await allHave(mounted.seen);
+  await allHave(mounted.expectedTree);
   expect(mounted.blocks).toHaveLength(1);
   expect(sentBytes(reports)).toBeLessThan(3 * 32_768);
 });
@@ -265,7 +265,7 @@ test("reads one block and uploads little more after one byte is appended to a la
 test("uploads written, truncated, extended and renamed files so that the servers match the mount", async () => {
   await upload();
   const mounted = await mount();
-  const { seen, entries } = mounted;
+  const { expectedTree: seen, entries } = mounted;
   write(mounted, "/large", 1_000_000, randomBytes(200_000));
   write(mounted, "/new", 70_000, randomBytes(40_000)); // The file starts with a hole.
   write(mounted, "/folder/whole", 0, randomBytes(100_000));
@@ -284,7 +284,7 @@ test("uploads written, truncated, extended and renamed files so that the servers
   symlinkSync("large", `${seen}/link`);
   entries.set("/empty", { kind: "directory", path: "/empty" as ByteString });
   mkdirSync(`${seen}/empty`);
-  const { end, reports, said } = await commit(mounted);
+  const { end, reports, messages: said } = await commit(mounted);
   expect(end, said.join("\n")).toMatchObject({ kind: "made", status: 0 });
   await allHave(seen);
   expect(sentBytes(reports)).toBeLessThan(3 * 600_000);
@@ -301,7 +301,7 @@ test("keeps the changes when another upload came first, and reapplies them with 
   const moved = fileAt(mounted, "/folder/inner/moved");
   mounted.entries.delete("/folder/inner/moved");
   mounted.entries.set("/mine", { ...moved, path: "/mine" as ByteString });
-  renameSync(`${mounted.seen}/folder/inner/moved`, `${mounted.seen}/mine`);
+  renameSync(`${mounted.expectedTree}/folder/inner/moved`, `${mounted.expectedTree}/mine`);
   const theirs = rig.path(`theirs${commits++}`);
   cpSync(current(1), theirs, { recursive: true });
   rmSync(`${theirs}/folder/inner/moved`);
@@ -310,13 +310,13 @@ test("keeps the changes when another upload came first, and reapplies them with 
   await replaceWith(theirs);
   const first = await commit(mounted);
   expect(first.end).toEqual({ kind: "failed", status: 75 });
-  expect(first.said.join("\n")).toMatch(/^superseded: .* your changes are kept in "?\.\/dir/m);
+  expect(first.messages.join("\n")).toMatch(/^superseded: .* your changes are kept in "?\.\/dir/m);
   await allHave(theirs);
   const second = await commit(mounted, 3);
-  expect(second.end, second.said.join("\n")).toMatchObject({ kind: "made", status: 0 });
-  writeFileSync(`${mounted.seen}/folder/small`, "small and more");
-  writeFileSync(`${mounted.seen}/yours`, "yours");
-  await allHave(mounted.seen);
+  expect(second.end, second.messages.join("\n")).toMatchObject({ kind: "made", status: 0 });
+  writeFileSync(`${mounted.expectedTree}/folder/small`, "small and more");
+  writeFileSync(`${mounted.expectedTree}/yours`, "yours");
+  await allHave(mounted.expectedTree);
 });
 
 test("merges concurrent commits from two mounts that changed different files", async () => {
@@ -326,8 +326,8 @@ test("merges concurrent commits from two mounts that changed different files", a
   write(other, "/folder/small", 0, Buffer.from("SMALL"));
   const both = await Promise.all([one, other].map((each) => commit(each, 5)));
   expect(both, JSON.stringify(both)).toMatchObject([{ end: { kind: "made" } }, { end: { kind: "made" } }]);
-  writeFileSync(`${one.seen}/folder/small`, "SMALL");
-  await allHave(one.seen);
+  writeFileSync(`${one.expectedTree}/folder/small`, "SMALL");
+  await allHave(one.expectedTree);
 });
 
 test("reports a conflict and uploads nothing when another upload changed the same file", async () => {
@@ -338,7 +338,7 @@ test("reports a conflict and uploads nothing when another upload changed the sam
   cpSync(current(1), theirs, { recursive: true });
   writeFileSync(`${theirs}/folder/small`, "theirs");
   await replaceWith(theirs);
-  const { end, said } = await commit(mounted, 3);
+  const { end, messages: said } = await commit(mounted, 3);
   expect(end).toEqual({ kind: "failed", status: 65 });
   expect(said.at(-1)).toMatch(/^conflict: .*"?\/folder\/small"?; your changes are kept in/);
   await allHave(theirs);
@@ -360,7 +360,7 @@ test("keeps the changes when the base version of a changed file is no longer on 
   const read = (): never => {
     throw new ErrnoError("ESTALE");
   };
-  const { end, said } = await commit({ ...mounted, version: { ...mounted.version, read } });
+  const { end, messages: said } = await commit({ ...mounted, version: { ...mounted.version, read } });
   expect(end).toEqual({ kind: "failed", status: 75 });
   expect(said).toEqual([expect.stringMatching(/^gone: .*your changes are kept in/)]);
 });
@@ -370,7 +370,7 @@ test("keeps the changes and uploads nothing when the local disk is full", async 
   const mounted = await mount();
   write(mounted, "/large", 5, Buffer.from("changed"));
   symlinkSync("/dev/full", `${mounted.changes}/completed`);
-  const { said, end } = await commitDraft(mounted, draftOf(mounted), 0, ["data"]);
+  const { messages: said, end } = await commitDraft(mounted, draftOf(mounted), 0, ["data"]);
   expect(end).toEqual({ kind: "failed", status: 74 });
   expect(said).toEqual([expect.stringMatching(/^local_disk: .*ENOSPC.*your changes are kept in/)]);
 });
@@ -418,7 +418,7 @@ test("`get` returns exactly the mounted tree after its changes are committed", a
   edit.resize(tree.find(folder, named("small")).ino, 2);
   const seen = rig.path("tree-seen");
   await copyOut(tree, ROOT, seen);
-  const { end, said } = await commitDraft({ version, changes }, readDraft(version.index, changes));
+  const { end, messages: said } = await commitDraft({ version, changes }, readDraft(version.index, changes));
   expect(end, said.join("\n")).toMatchObject({ kind: "made" });
   const got = rig.path("tree-got");
   const ended = await rig.client(["get", "-d", PATH, "-o", got, rig.addressOf(3)]);

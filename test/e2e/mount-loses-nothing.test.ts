@@ -66,7 +66,7 @@ describe.runIf(canMount)("writable mount", () => {
   }
 
   async function ends(verb: string, ...options: readonly string[]): Promise<string> {
-    const { status, stderr } = await mounts.later(verb, own, ...options);
+    const { status, stderr } = await mounts.control(verb, own, ...options);
     expect(status, stderr).toBe(0);
     return stderr;
   }
@@ -85,7 +85,7 @@ describe.runIf(canMount)("writable mount", () => {
     await upload({ a: "1", "b/c": "2", ".htaccess": "3" });
     await mounts.mount(own, "--write");
     for (const name of removed(at())) rmSync(at(`/${name}`), { recursive: true });
-    const refused = await mounts.later("commit", own);
+    const refused = await mounts.control("commit", own);
     expect(refused.status).toBe(SYSEXIT.data);
     expect(refused.stderr).toContain("--allow-empty");
     expect(refused.stderr).toContain(left);
@@ -317,7 +317,7 @@ describe.runIf(canMount)("writable mount", () => {
     await upload({ a: "1\n" });
     await mounts.mount(own, "--write");
     writeFileSync(at("/a"), "2\n");
-    const both = await Promise.all([mounts.later("end", own), mounts.later("end", own)]);
+    const both = await Promise.all([mounts.control("end", own), mounts.control("end", own)]);
     for (const { status, stderr } of both) expect(status, stderr).toBe(0);
     expect(textOf(served("/a"))).toBe("2\n");
   });

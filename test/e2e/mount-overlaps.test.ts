@@ -73,7 +73,7 @@ describe.runIf(canMount)("mount with an uncommitted change", () => {
   }
 
   async function succeeds(verb: string, ...options: readonly string[]): Promise<string> {
-    const { status, stderr } = await mounts.later(verb, own, ...options);
+    const { status, stderr } = await mounts.control(verb, own, ...options);
     expect(status, stderr).toBe(0);
     return stderr;
   }
@@ -118,15 +118,15 @@ describe.runIf(canMount)("mount with an uncommitted change", () => {
     // Detect whether another command is running by taking the mount's hold and releasing it immediately.
     const isBusy = async (): Promise<boolean> => {
       const other = await talkTo(folder);
-      const reply = await other?.ask({ ask: "hold" });
+      const reply = await other?.request({ ask: "hold" });
       other?.close();
       await other?.closed;
       return reply?.trouble === BUSY;
     };
     await whileFrozen(async () => {
-      void talk?.ask({ ask: "discard" });
+      void talk?.request({ ask: "discard" });
       await until("the discard has started", isBusy);
-      expect((await mounts.later("discard", own)).status).toBe(SYSEXIT.again);
+      expect((await mounts.control("discard", own)).status).toBe(SYSEXIT.again);
       talk?.close();
       await talk?.closed;
     });
@@ -149,7 +149,7 @@ describe.runIf(canMount)("mount with an uncommitted change", () => {
 
   test("--redo reapplies changes that had reached only one server before another upload replaced them", async () => {
     for (const name of ["/not-server-2", "/not-server-3"]) writeFileSync(at(name), "");
-    expect((await mounts.later("commit", own)).status).toBe(SYSEXIT.refused);
+    expect((await mounts.control("commit", own)).status).toBe(SYSEXIT.refused);
     await until("one server has the change", () => textAt(1) === "new");
     await uploadOther({ other: "" });
     await allHave("old");
@@ -161,7 +161,7 @@ describe.runIf(canMount)("mount with an uncommitted change", () => {
 
   test("does not overwrite a newer version when committing through an outdated server", async () => {
     await uploadOther({ other: "", "not-server-1": "" });
-    const { status, stderr } = await mounts.later("commit", own);
+    const { status, stderr } = await mounts.control("commit", own);
     expect(status, stderr).toBe(SYSEXIT.again);
     expect(SERVERS.map(textAt)).toEqual(["old", "old", "old"]);
   });

@@ -94,12 +94,12 @@ describe.runIf(canMount)("ciruela mount", () => {
     appendFileSync(at("a", "/inner/large"), "tail");
     renameSync(at("b", "/run"), at("b", "/inner/run"));
     chmodSync(at("b", "/two"), 0o755);
-    const first = await mounts.later("commit", "a");
+    const first = await mounts.control("commit", "a");
     expect(first.status, first.stderr).toBe(0);
-    const late = await mounts.later("commit", "b");
+    const late = await mounts.control("commit", "b");
     expect(late.status, late.stderr).toBe(SYSEXIT.again);
     expect(late.stderr).toContain("--redo");
-    expect((await mounts.later("commit", "b", "--redo")).status).toBe(0);
+    expect((await mounts.control("commit", "b", "--redo")).status).toBe(0);
     await until(
       "both servers have the changes",
       () => existsSync(served(2, "/inner/run")) && existsSync(served(1, "/inner/run")),
@@ -115,9 +115,9 @@ describe.runIf(canMount)("ciruela mount", () => {
     expect(readTree(at("b"))).toEqual(readTree(served(1)));
 
     writeFileSync(at("b", "/one"), "changed by b\n");
-    expect((await mounts.later("commit", "b")).status).toBe(0);
+    expect((await mounts.control("commit", "b")).status).toBe(0);
     writeFileSync(at("a", "/one"), "text of a\n");
-    const refused = await mounts.later("commit", "a", "--redo");
+    const refused = await mounts.control("commit", "a", "--redo");
     expect(refused.status, refused.stderr).toBe(SYSEXIT.data);
     expect(refused.stderr).toContain('"/one"');
     expect(readFileSync(at("a", "/one"), "utf8")).toBe("text of a\n");
@@ -125,9 +125,9 @@ describe.runIf(canMount)("ciruela mount", () => {
       "the server has the change from mount b",
       () => readFileSync(served(1, "/one"), "utf8") === "changed by b\n",
     );
-    expect((await mounts.later("discard", "a")).status).toBe(0);
+    expect((await mounts.control("discard", "a")).status).toBe(0);
     expect(readFileSync(at("a", "/one"), "utf8")).toBe("changed by b\n");
-    for (const name of ["a", "b"]) expect((await mounts.later("end", name)).status).toBe(0);
+    for (const name of ["a", "b"]) expect((await mounts.control("end", name)).status).toBe(0);
     expect(mounts.isMounted("a") || mounts.isMounted("b")).toBe(false);
     expect(await mounts.listed()).toEqual([]);
   });
@@ -157,9 +157,9 @@ describe.runIf(canMount)("ciruela mount", () => {
     writeFileSync(at("left", "/two"), "late\n");
     process.kill(await mounts.pidOf("left"), "SIGKILL");
     await until("the mount has gone", () => !mounts.isMounted("left"));
-    expect((await mounts.later("commit", "left")).status).toBe(0);
+    expect((await mounts.control("commit", "left")).status).toBe(0);
     await until("the change has arrived", () => readFileSync(served(1, "/two"), "utf8") === "late\n");
-    expect((await mounts.later("commit", "left")).status).toBe(SYSEXIT.noInput);
+    expect((await mounts.control("commit", "left")).status).toBe(SYSEXIT.noInput);
   });
 
   test("rejects a second commit and blocks writers while a commit is in progress", async () => {
@@ -168,14 +168,14 @@ describe.runIf(canMount)("ciruela mount", () => {
     writeFileSync(at("held", "/one"), "first\n");
     const row = (await mounts.listed()).find(({ directory }) => directory === at("held"));
     const talk = await talkTo(String(row?.["folder"]));
-    expect(await talk?.ask({ ask: "hold" })).toEqual({ trouble: null });
-    expect((await mounts.later("commit", "held")).status).toBe(SYSEXIT.again);
+    expect(await talk?.request({ ask: "hold" })).toEqual({ trouble: null });
+    expect((await mounts.control("commit", "held")).status).toBe(SYSEXIT.again);
     const writing = writeFile(at("held", "/two"), "second\n");
     expect(readFileSync(at("held", "/one"), "utf8")).toBe("first\n");
     expect(readFileSync(at("held", "/two"), "utf8")).toBe("2\n");
     talk?.close();
     await writing;
-    expect((await mounts.later("end", "held")).status).toBe(0);
+    expect((await mounts.control("end", "held")).status).toBe(0);
     await until("the server has both changes", () => readFileSync(served(1, "/two"), "utf8") === "second\n");
   });
 
@@ -209,7 +209,7 @@ describe.runIf(canMount)("ciruela mount", () => {
       "the mount shows the last version",
       () => readFileSync(at("follow", "/two"), "utf8") === "4\n",
     );
-    expect((await mounts.later("end", "follow")).status).toBe(0);
+    expect((await mounts.control("end", "follow")).status).toBe(0);
   });
 
   test("keeps the changes and unblocks writers when the servers die before the mount switches to the new version", async () => {
@@ -218,14 +218,14 @@ describe.runIf(canMount)("ciruela mount", () => {
     writeFileSync(at("unsettled", "/one"), "first\n");
     const row = (await mounts.listed()).find(({ directory }) => directory === at("unsettled"));
     const talk = await talkTo(String(row?.["folder"]));
-    expect(await talk?.ask({ ask: "hold" })).toEqual({ trouble: null });
+    expect(await talk?.request({ ask: "hold" })).toEqual({ trouble: null });
     await Promise.all([1, 2].map((server) => rig.stop(server, "SIGKILL")));
     const image = String(row?.["image"]) as ImageId;
-    expect((await talk?.ask({ ask: "settle", image }))?.trouble).not.toBeNull();
+    expect((await talk?.request({ ask: "settle", image }))?.trouble).not.toBeNull();
     talk?.close();
     await writeFile(at("unsettled", "/two"), "second\n");
     await Promise.all([1, 2].map((server) => rig.start(server)));
-    expect((await mounts.later("end", "unsettled")).status).toBe(0);
+    expect((await mounts.control("end", "unsettled")).status).toBe(0);
     await until("the server has both changes", () => readFileSync(served(1, "/two"), "utf8") === "second\n");
     expect(readFileSync(served(1, "/one"), "utf8")).toBe("first\n");
   });
@@ -235,11 +235,11 @@ describe.runIf(canMount)("ciruela mount", () => {
     await mounts.mount("huge", "--write");
     expect(() => truncateSync(at("huge", "/one"), 2 ** 45)).toThrow("EFBIG");
     for (const name of ["/one", "/two"]) truncateSync(at("huge", name), 30 * 2 ** 30);
-    const refused = await mounts.later("commit", "huge");
+    const refused = await mounts.control("commit", "huge");
     expect(refused.status, refused.stderr).toBe(SYSEXIT.data);
     expect(refused.stderr).toContain("exceeds the maximum size or file count of a version");
-    expect((await mounts.later("discard", "huge")).status).toBe(0);
-    expect((await mounts.later("end", "huge")).status).toBe(0);
+    expect((await mounts.control("discard", "huge")).status).toBe(0);
+    expect((await mounts.control("end", "huge")).status).toBe(0);
   });
 
   test("treats a symlink and its target as the same mount point", async () => {
@@ -247,9 +247,9 @@ describe.runIf(canMount)("ciruela mount", () => {
     symlinkSync("behind-link", at("link"));
     await mounts.mount("link");
     expect(readFileSync(at("behind-link", "/one"), "utf8")).toBe("1\n");
-    const refused = await mounts.later("discard", "link");
+    const refused = await mounts.control("discard", "link");
     expect(refused.status, refused.stderr).toBe(SYSEXIT.usage); // A read-only mount has no changes to discard.
-    expect((await mounts.later("end", "behind-link")).status).toBe(0);
+    expect((await mounts.control("end", "behind-link")).status).toBe(0);
     expect(readdirSync(at("link"))).toEqual([]);
   });
 
@@ -271,7 +271,7 @@ describe.runIf(canMount)("ciruela mount", () => {
     await mounts.mount("open", "--write");
     const file = openSync(at("open", "/two"), "r");
     writeFileSync(at("open", "/one"), "changed\n");
-    expect((await mounts.later("end", "open")).status).toBe(0);
+    expect((await mounts.control("end", "open")).status).toBe(0);
     await until("the change has arrived", () => readFileSync(served(1, "/one"), "utf8") === "changed\n");
     expect(() => readSync(file, Buffer.alloc(2))).toThrow("ENOTCONN");
     closeSync(file);
@@ -312,7 +312,7 @@ describe.runIf(canMount)("ciruela mount", () => {
     for (let time = 0; time < 5; time++) {
       await mounts.mount("raced", "--write");
       writeFileSync(at("raced", "/one"), `${time}\n`);
-      const ended = mounts.later("commit", "raced");
+      const ended = mounts.control("commit", "raced");
       await pause(time * 100);
       execFileSync("umount", ["-l", at("raced")]);
       const { status, stderr } = await ended;
@@ -336,12 +336,12 @@ describe.runIf(canMount)("ciruela mount", () => {
       truncateSync(`${folder}/${name}`, 0);
       expect((await rig.client(["mount", "list"])).status).toBe(0);
       const words = ["mount", "-d", "/site/current", at("damaged"), rig.addressOf(1)];
-      for (const refused of [await rig.client(words), await mounts.later("commit", "damaged")]) {
+      for (const refused of [await rig.client(words), await mounts.control("commit", "damaged")]) {
         expect(refused.status, refused.stderr).toBe(SYSEXIT.local);
         expect(refused.stderr).toContain(folder);
       }
       expect(readFileSync(`${folder}/changes/data/1`, "utf8")).toBe("kept\n");
-      expect((await mounts.later("discard", "damaged")).status).toBe(0);
+      expect((await mounts.control("discard", "damaged")).status).toBe(0);
       expect(existsSync(folder)).toBe(false);
     }
   });
@@ -360,7 +360,7 @@ describe.runIf(canMount)("ciruela mount", () => {
         return true;
       }
     });
-    expect((await mounts.later("end", "dead")).status).toBe(0);
+    expect((await mounts.control("end", "dead")).status).toBe(0);
     expect(readdirSync(at("dead"))).toEqual([]);
   });
 

@@ -83,7 +83,7 @@ test("reports the same modification times as the server", () => {
 });
 
 test("serves blocks from the disk cache that an earlier mount filled", async () => {
-  vi.stubEnv("XDG_CACHE_HOME", rig.folder);
+  vi.stubEnv("XDG_CACHE_HOME", rig.directory);
   const first = await open(30_000, 100_000_000);
   const bytes = await read(first, "large");
   first.close();

@@ -62,7 +62,7 @@ test.each<[string, readonly string[], number, () => readonly string[]]>([
 ])("the client reports %s by name and not as a bug", async (name, syscalls, errno, words) => {
   const command = words();
   inject({
-    below: rig.folder,
+    below: rig.directory,
     syscalls,
     errno,
     ...(name === "EUCLEAN" ? { below: rig.path("source") } : {}),
@@ -74,7 +74,7 @@ test.each<[string, readonly string[], number, () => readonly string[]]>([
 });
 
 test("an upload succeeds even if its temporary files cannot be removed", async () => {
-  inject({ below: rig.folder, syscalls: ["rm"], errno: ESTALE });
+  inject({ below: rig.directory, syscalls: ["rm"], errno: ESTALE });
   const words = rig.signed(
     "put-file",
     "-s",
@@ -102,7 +102,7 @@ test.runIf(canMount)(
       inject({ below: rig.path("home"), syscalls: ["close"], errno: EDQUOT });
       writeFileSync(mounts.at("mnt", "/new"), "text");
     } finally {
-      expect(await mounts.later("end", "mnt")).toMatchObject({ status: 0 });
+      expect(await mounts.control("end", "mnt")).toMatchObject({ status: 0 });
     }
     expect(readFileSync(`${rig.rootOf(1)}/base/new`, "utf8")).toBe("text");
   },
@@ -124,5 +124,5 @@ test("a server reports an exceeded quota as no_space, survives other disk errors
   await uploadUntil("EUCLEAN", syncWords("damaged", "second"));
   repair();
   expect(await rig.client(syncWords("later", "third"))).toMatchObject({ status: 0 });
-  rig.alive();
+  rig.assertAlive();
 });

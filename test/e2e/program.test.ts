@@ -48,22 +48,22 @@ describe("validation at startup", () => {
     readonly name: string;
     readonly file: string;
     readonly text: string;
-    readonly says: string;
+    readonly expectedError: string;
   }[] = [
     {
       name: "YAML with an invalid boolean",
       file: "configs/site.yaml",
       text: "directory: /srv\nappend-only: yes\nnum-levels: 1\n",
-      says: "configs/site.yaml:2:14: ",
+      expectedError: "configs/site.yaml:2:14: ",
     },
     {
       name: "YAML with an unknown option",
       file: "configs/site.yaml",
       text: "directory: /srv\nappend-only: true\nnum-levels: 1\nnum-level: 2\n",
-      says: "configs/site.yaml:4:1: ",
+      expectedError: "configs/site.yaml:4:1: ",
     },
   ];
-  test.each(WRONG)("exits with status 78 and the error location for $name", async ({ file, text, says }) => {
+  test.each(WRONG)("exits with status 78 and the error location for $name", async ({ file, text, expectedError: says }) => {
     rmSync(dirOf(9), { recursive: true, force: true });
     rig.configure(9, [9]);
     writeFileSync(rig.path("server-9/config", file), text);

@@ -101,7 +101,7 @@ test("a crashed server writes a recording that reproduces the same crash on anot
   rmSync(rig.path("server-3"), { recursive: true });
 
   const bug = /"error":"(invariant broken: [^"]+)"/.exec(rig.logOf(3))?.[1] ?? "no bug in the log";
-  expect(parseRecording(readFileSync(elsewhere)).about["failure"]).toContain(bug);
+  expect(parseRecording(readFileSync(elsewhere)).header["failure"]).toContain(bug);
   const page = rig.path("page.html");
   const again = await sim("replay", elsewhere, "--mutant", BUG, "--html", page);
   expect(again).toMatchObject({ status: 1 });

@@ -68,7 +68,7 @@ test("each server behind a relay applies its own access rules to the user's keys
 test("a relay never uses its cluster key on behalf of a requester without a user key", async () => {
   const address = `${rig.addressOf(2)}:${rig.port}` as Address;
   const path = printRelayRequest({ address, machine: null, pages: ["/list-dir/secret"], isRetry: false });
-  const plaintext = await rig.answer(4, path);
+  const plaintext = await rig.fetchPage(4, path);
   expect(JSON.parse(plaintext.body)).toMatchObject({ responses: [{ status: 426, page: null }] });
   const overTls = await securePage(rig.addressOf(4), rig.port, path);
   expect(JSON.parse(overTls.body)).toMatchObject({ responses: [{ status: 401, page: null }] });

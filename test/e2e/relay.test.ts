@@ -100,7 +100,7 @@ test("audit does not report ok when every address leads to the first server", as
 
 test("the relay rejects disallowed pages, unlisted addresses and chained requests", async () => {
   const statusOf = async (to: string, page: string): Promise<number> =>
-    (await rig.answer(1, `/relay/?to=${to}&page=${encodeURIComponent(page)}`)).status;
+    (await rig.fetchPage(1, `/relay/?to=${to}&page=${encodeURIComponent(page)}`)).status;
   expect(await statusOf(addressOf(2), "/status/")).toBe(200);
   expect(await statusOf(balancer?.address ?? "", "/status/")).toBe(403);
   for (const page of ["/metrics", `/relay/?to=${addressOf(3)}&page=/status/`, `/paths/?from=${addressOf(3)}`])

@@ -23,8 +23,8 @@ beforeAll(async () => {
   const key = { file: rig.keyFile, privateText, publicLine: rig.publicKey };
   const db = rig.path("server-1/db");
   const folder = `${rig.rootOf(1)}/current`;
-  plantImage({ db, folder, path: PATH, content: tree({ "/file": "one" }), signedAt, key });
-  const far = { db, folder: `${rig.rootOf(1)}/far`, path: FAR, content: tree({ "/file": "far" }), key };
+  plantImage({ db, directory: folder, path: PATH, content: tree({ "/file": "one" }), signedAt, key });
+  const far = { db, directory: `${rig.rootOf(1)}/far`, path: FAR, content: tree({ "/file": "far" }), key };
   plantImage({ ...far, signedAt: Date.now() + 3_600_000 });
   await rig.start(1);
   writeFileSync(rig.path("local"), "two");

@@ -18,7 +18,7 @@ beforeEach(async () => {
   rig.configure(1, [1, 2]);
   const check = rig.script(`test ! -e ${rig.path("slow")} || exec sleep 50`);
   appendFileSync(join(rig.configOf(1), "server.yaml"), `check: [${check}]\n`);
-  old = await OldServer.listen(rig.addressOf(2), rig.port, { peers: [rig.addressOf(1)], patienceMs: 0 });
+  old = await OldServer.listen(rig.addressOf(2), rig.port, { peers: [rig.addressOf(1)], stallTimeoutMs: 0 });
   await rig.start(1);
   expect(await upload("first")).toMatchObject({ status: 0 });
   await oldServes("first");

@@ -196,25 +196,25 @@ describe.runIf(canMount)("mount commit", () => {
     const change = (name: string): void => writeFileSync(mounts.at("m", `/${name}`), name);
     await mounts.mount("m", "--write", "--commit-only");
     change("one");
-    expect(await mounts.later("end", "m")).toMatchObject({ status: 0 });
+    expect(await mounts.control("end", "m")).toMatchObject({ status: 0 });
     await mounts.mount("m", "--write", "--commit-only");
-    const refused = await mounts.later("commit", "m", "--trusted-keys", mine);
+    const refused = await mounts.control("commit", "m", "--trusted-keys", mine);
     expect(refused).toMatchObject({
       status: 65,
       stderr: expect.stringMatching(/not_signed.*changes are kept/),
     });
-    expect(await mounts.later("commit", "m")).toMatchObject({
+    expect(await mounts.control("commit", "m")).toMatchObject({
       status: 0,
       stderr: expect.stringContaining(named()),
     });
     change("two");
-    const own = await mounts.later("commit", "m", "--trusted-keys", mine);
+    const own = await mounts.control("commit", "m", "--trusted-keys", mine);
     expect(own).toMatchObject({ status: 0, stderr: expect.not.stringContaining("warning") });
     await uploadBy(other);
     change("three");
-    const redone = await mounts.later("commit", "m", "--redo");
+    const redone = await mounts.control("commit", "m", "--redo");
     expect(redone).toMatchObject({ status: 0, stderr: expect.stringContaining(named()) });
-    expect([there("three"), await mounts.later("end", "m")]).toMatchObject(["three", { status: 0 }]);
+    expect([there("three"), await mounts.control("end", "m")]).toMatchObject(["three", { status: 0 }]);
   }, 60_000);
 });
 

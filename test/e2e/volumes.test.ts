@@ -15,7 +15,7 @@ test.runIf(canMountVolumes)(
     await build();
     const rig = await Rig.create("127.0.107");
     onTestFinished(async () => {
-      unmountBelow(rig.folder);
+      unmountBelow(rig.directory);
       await rig.close();
     });
     const untilProblem = (about: string, text: string): Promise<unknown> =>
@@ -55,7 +55,7 @@ test.runIf(canMountVolumes)(
     const [trash] = readdirSync(rig.rootOf(1));
     expect(readdirSync(`${rig.rootOf(1)}/${trash}`, { recursive: true })).toEqual(["photos", "photos/1.jpg"]);
 
-    unmountBelow(rig.folder);
+    unmountBelow(rig.directory);
     await until("no problem is left", async () => (await problems()).length === 0);
     expect(readdirSync(rig.rootOf(1))).toEqual(["shop"]);
   },

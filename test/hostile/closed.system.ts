@@ -124,7 +124,7 @@ test("rejects every unauthenticated request without revealing anything about the
     }
     count += said.length;
   }
-  await victims.judge(
+  await victims.expectUnharmed(
     "requests for every page and connections, in plain and with TLS, without a proof or with one by another key, from both addresses",
     `${count} refused, without a name, a path or a version`,
   );
@@ -136,7 +136,7 @@ test("does not trust datagrams that are unencrypted, encrypted with another key 
   const [stranger, listed] = attackers as [Datagrams, Datagrams];
   // Wait for the servers to gossip to the listed address, so that there are datagrams to replay.
   await pause(ROUNDS_MS);
-  const recorded = listed.heard.map(({ bytes }) => bytes);
+  const recorded = listed.packets.map(({ bytes }) => bytes);
   expect(recorded.length).toBeGreaterThan(0);
   expect(recorded.filter((bytes) => SECRETS.test(bytes.toString("latin1")))).toEqual([]);
   const packet = packetOf(
@@ -163,7 +163,7 @@ test("does not trust datagrams that are unencrypted, encrypted with another key 
   // challenge.
   const received = stranger.received - before;
   expect(received).toBeLessThan(stranger.sent / 10);
-  await victims.judge(
+  await victims.expectUnharmed(
     "datagrams in plain, sealed with another key, recorded from the servers themselves, and random ones, from both addresses",
     `no server is believed to be there, and the unlisted address gets ${received} sealed bytes for ${stranger.sent}; refused: ${JSON.stringify(page.security.datagrams_refused)}`,
   );
@@ -195,7 +195,7 @@ test("a packet capture of an upload contains no paths or file content", async ()
   expect(bytes.length).toBeGreaterThan(2 * 5_000 * words.length);
   for (const each of ["marked-path", "marked-name", words.trim(), "/site", "ssh-ed25519"])
     expect(bytes.includes(each), each).toBe(false);
-  await victims.judge(
+  await victims.expectUnharmed(
     "everything on the network is recorded during an upload",
     `${Math.round(bytes.length / 1_000)} kB without a path, a name or content`,
   );
@@ -239,7 +239,7 @@ test("completes uploads during a flood of invalid datagrams and connections", {
   const [quiet, besieged] = [took.quiet, took.besieged].map(
     (all) => all.toSorted((a, b) => a - b)[TIMED / 2] ?? 0,
   ) as [number, number];
-  await victims.judge(
+  await victims.expectUnharmed(
     `${DATAGRAMS} false datagrams and ${CONNECTIONS} connections a second`,
     `an upload takes ${Math.round(besieged)} ms instead of ${Math.round(quiet)} ms (${(besieged / quiet).toFixed(2)} times; medians of ${TIMED})`,
   );

@@ -69,7 +69,7 @@ test("closes the connection when a frame or HTTP header exceeds the size limit",
   await until("the server ends it", () => socket.closed);
   const header = await dial(host, port, `GET / HTTP/1.1\r\nX: ${"x".repeat(100_000)}\r\n\r\n`);
   await until("the server ends it", () => header.closed);
-  await victims.judge("an announced frame of 2^40 bytes, and a header of 100 kB", "both connections ended");
+  await victims.expectUnharmed("an announced frame of 2^40 bytes, and a header of 100 kB", "both connections ended");
 });
 
 /** Messages that crashed ciruela 0.6.12, or that could crash a decoder. */
@@ -97,20 +97,20 @@ test("malformed messages neither crash a server nor inject lines into its log", 
   for (const [what, bytes] of FRAMES) {
     const link = await Link.to(host, port);
     link.socket.send(bytes);
-    const heard = await link.heard();
+    const heard = await link.barrier();
     if (heard === null) throw new Error(`the server has not heard of ${what}`);
     ends[heard] += 1;
     link.close();
   }
   const sound = await Link.to(host, port);
-  expect((await sound.ask("GetBaseDir", { path: "/site" }))?.kind).toBe("response");
+  expect((await sound.request("GetBaseDir", { path: "/site" }))?.kind).toBe("response");
   sound.close();
   for (const server of [1, 2]) {
     const lines = victims.rig.logOf(server).split("\n").filter(Boolean);
     for (const line of lines) expect(JSON.parse(line)).toHaveProperty("level");
     expect(lines.filter((line) => line.includes("\u001b"))).toEqual([]);
   }
-  await victims.judge(
+  await victims.expectUnharmed(
     FRAMES.map(([what]) => what).join(", "),
     `${ends.ended} connections ended, ${ends.answered} went on; no forged line in the log`,
   );
@@ -177,7 +177,7 @@ test("accepts uploads while another address holds slow connections and floods th
   const { perSecond, loaded } = await under(from, () => assault.dials).finally(() => assault.end());
   const unlisted = (await victims.refused()).unlisted - before.unlisted;
   expect(unlisted).toBeGreaterThan(0);
-  await victims.judge(
+  await victims.expectUnharmed(
     `${SLOW_SOCKETS} sockets that reconnect when they are closed, half of them with a header of a byte a second, half upgraded and silent, and ${DATAGRAMS} datagrams a second, a third of them noise`,
     `${assault.dials} connections and ${Math.round(perSecond)} datagrams a second arrived; uploads meanwhile took ${(loaded / unloaded).toFixed(1)} times as long`,
   );
@@ -195,7 +195,7 @@ test("accepts uploads when the slow connections and the flood come from the uplo
   }, 1_000);
   const { loaded } = await under(UPLOADER, () => Infinity).finally(() => clearInterval(slow));
   for (const socket of sockets) socket.destroy();
-  await victims.judge(
+  await victims.expectUnharmed(
     `${SLOW_SOCKETS} such sockets and ${DATAGRAMS} datagrams a second from the uploader's own address`,
     `uploads meanwhile took ${(loaded / unloaded).toFixed(1)} times as long`,
   );
@@ -218,7 +218,7 @@ test("rejects a WebSocket upgrade from a foreign origin", async () => {
   for (const origin of ["http://evil.example", "https://evil.example:24783", "null"]) {
     await expect(Link.to(host, port, () => null, { Origin: origin })).rejects.toThrow(/403|400/);
   }
-  await victims.judge("an upgrade with a foreign `Origin`", "refused");
+  await victims.expectUnharmed("an upgrade with a foreign `Origin`", "refused");
 });
 
 test("rejects uploads with invalid signatures and keeps serving other clients", {
@@ -240,7 +240,7 @@ test("rejects uploads with invalid signatures and keeps serving other clients", 
     const what = answer === "error" ? "answered with an error" : `refused as \`${answer}\``;
     counts.set(what, (counts.get(what) ?? 0) + 1);
   }
-  await victims.judge(
+  await victims.expectUnharmed(
     `${UPLOADS} uploads at once with 16 false signatures each`,
     [...counts].map(([what, count]) => `${count} ${what}`).join(", "),
   );
@@ -258,12 +258,12 @@ test("stays within its memory limit under a flood of unsolicited notifications",
       link.socket.send(notificationOf(type, { id: bytesOf(at.toString(16).padStart(64, "0")), ...members }));
       if (at % 1_000 === 0) await pause(0);
     }
-    const heard = await link.heard();
+    const heard = await link.barrier();
     if (heard === null) throw new Error(`the server has not heard of ${type}`);
     if (heard === "ended") ended += 1;
     link.close();
   }
-  await victims.judge(
+  await victims.expectUnharmed(
     `${NOTIFICATIONS} notifications of each kind: announcements, receipts, ends`,
     `${ended} of ${Object.keys(kinds).length} connections ended; the others went on`,
   );
@@ -278,10 +278,10 @@ test("does not buffer responses without limit for a client that stops reading", 
   for (let at = 0; at < UNREAD; at++) link.socket.send(listing);
   await pause(3_000);
   link.socket.resume();
-  const heard = await link.heard();
+  const heard = await link.barrier();
   expect(heard).not.toBe(null);
   link.close();
-  await victims.judge(
+  await victims.expectUnharmed(
     `${UNREAD} requests of a client that reads no answer`,
     heard === "ended" ? "the connection ended" : "the server goes on once the answers are read",
   );
@@ -290,7 +290,7 @@ test("does not buffer responses without limit for a client that stops reading", 
 /** Returns a request for the first block of `in/large`, built from the index that any client can download. */
 async function aBlock(): Promise<Members> {
   const link = await Link.to(host, port);
-  const answer = await link.ask("GetIndexAt", { path });
+  const answer = await link.request("GetIndexAt", { path });
   link.close();
   const index = bytesOf(asHex(answer?.kind === "response" && answer.fields.get("data"))).toString();
   const found = /\n {2}large f \d+ ([0-9a-f]{64})/.exec(index)?.[1];
@@ -389,5 +389,5 @@ test.each([
   }
   await pause(unreadMs);
   for (const socket of sockets) socket.destroy();
-  await victims.judge(attack, "answers wait, or the connection ends; an upload goes on");
+  await victims.expectUnharmed(attack, "answers wait, or the connection ends; an upload goes on");
 });

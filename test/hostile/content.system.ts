@@ -50,12 +50,12 @@ async function announced(image: string, lie: string): Promise<readonly Link[]> {
     Array.from({ length: LIARS }, () => link((type, fields) => liesOf(lie, type, fields))),
   );
   for (const liar of liars) liar.announce(image);
-  const heard = await Promise.all(liars.map((liar) => liar.heard()));
+  const heard = await Promise.all(liars.map((liar) => liar.barrier()));
   expect(heard).toEqual(liars.map(() => "answered"));
   return liars;
 }
 
-const countOf = (liars: readonly Link[]): number => liars.reduce((sum, { asked }) => sum + asked.length, 0);
+const countOf = (liars: readonly Link[]): number => liars.reduce((sum, { requests: asked }) => sum + asked.length, 0);
 
 test.each(LIES)(
   "does not download from a connection that merely announces an image and would send %s",
@@ -66,7 +66,7 @@ test.each(LIES)(
     await victims.upload(name, files);
     expect(countOf(liars)).toBe(0);
     for (const liar of liars) liar.close();
-    await victims.judge(
+    await victims.expectUnharmed(
       `${LIARS} connections announce an image during its upload, and would supply ${what}`,
       "they are not asked; the upload succeeds",
     );
@@ -96,7 +96,7 @@ test.each(LIES)(
     const asked = countOf(liars);
     await victims.upload(name, files);
     for (const liar of liars) liar.close();
-    await victims.judge(
+    await victims.expectUnharmed(
       `the uploader leaves, and ${LIARS} such connections supply ${what}`,
       `at least ${asked} ${asked === 1 ? "request" : "requests"}; the next upload of the image is stored correctly`,
     );
@@ -117,7 +117,7 @@ test("refuses to serve files that are not listed in any index", async () => {
   const up = "/..".repeat(12);
   const reader = await link();
   const read = async (bytes: Uint8Array, hint: readonly unknown[] | null) =>
-    (await reader.ask("GetBlock", { hash: blake2b(bytes, { dkLen: 32 }), hint }))?.kind;
+    (await reader.request("GetBlock", { hash: blake2b(bytes, { dkLen: 32 }), hint }))?.kind;
   const files = [
     `${up}${outside}/secret`,
     `${outside}/secret`,
@@ -143,7 +143,7 @@ test("refuses to serve files that are not listed in any index", async () => {
   expect(await read(listed, ["/site/current", "/data.json", 0])).toBe("response");
   reader.close();
   rmSync(join(rig.rootOf(1), "current/unlisted"));
-  await victims.judge(
+  await victims.expectUnharmed(
     "requests for blocks with a known hash, of files outside the directory or in no index",
     `${tried + 1} refused`,
   );
@@ -165,7 +165,7 @@ test("rejects a replayed upload of an older version", async () => {
   for (const answer of answers) expect([null, "error", "accepted"]).not.toContain(answer);
   replayer.close();
   expect(readFileSync(join(rig.rootOf(2), "rolled/file"), "utf8")).toBe("second");
-  await victims.judge(
+  await victims.expectUnharmed(
     "an old upload sent again: as replace, as append, at another path, with another time",
     [...new Set(answers)].map((each) => `\`${each}\``).join(", "),
   );
@@ -193,7 +193,7 @@ test("an invalid signature added to a valid upload does not stop the image from 
   await rig.start(4);
   await until("the new server has it", () => victims.has(4, "current", CURRENT));
   await rig.stop(4);
-  await victims.judge(
+  await victims.expectUnharmed(
     "a known upload sent again, with a false signature before the good one or with the false one alone, 15 times each",
     `${[...answers].map(([what, count]) => `${count} ${what}`).join(", ")}; a new server gets the image`,
   );

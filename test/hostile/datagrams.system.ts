@@ -76,7 +76,7 @@ test("neither responds nor connects to an unlisted address that sends gossip", a
   await new Promise<void>((done) => server.listen(rig.port, rig.addressOf(STRANGER), done));
   const before = await victims.refused();
   for (let round = 0; round < 20; round++) {
-    for (const message of EVERY) await stranger.say(target, someone(), message);
+    for (const message of EVERY) await stranger.sendGossip(target, someone(), message);
   }
   await pause(PAUSE_MS);
   server.close();
@@ -84,7 +84,7 @@ test("neither responds nor connects to an unlisted address that sends gossip", a
   expect(unlisted).toBe(20 * EVERY.length);
   expect(stranger.received).toBe(0);
   expect(calls).toBe(0);
-  await victims.judge(
+  await victims.expectUnharmed(
     `${stranger.sent} bytes of valid gossip of every kind from an unlisted address`,
     `all ${unlisted} datagrams dropped; no answer and no connection`,
   );
@@ -93,20 +93,20 @@ test("neither responds nor connects to an unlisted address that sends gossip", a
 test("limits the amplification and the size of its responses to a listed address", async () => {
   const [sent, received] = [listed.sent, listed.received];
   for (let round = 0; round < 50; round++) {
-    for (const message of EVERY) await listed.say(target, BELIEVED, message);
+    for (const message of EVERY) await listed.sendGossip(target, BELIEVED, message);
   }
   await pause(PAUSE_MS);
   const factor = (listed.received - received) / (listed.sent - sent);
   expect(listed.received).toBeGreaterThan(received); // The server responds, so it treats the sender as a peer.
   expect(factor).toBeLessThanOrEqual(LISTED_FACTOR_MAX);
   const watching = Array.from({ length: 3_000 }, (_, at) => `/site/watched-${at}`).toSorted();
-  for (let round = 0; round < 3; round++) await listed.say(target, BELIEVED, baseDirs({ watching }));
+  for (let round = 0; round < 3; round++) await listed.sendGossip(target, BELIEVED, baseDirs({ watching }));
   await pause(PAUSE_MS);
   expect(listed.longest).toBeLessThanOrEqual(PACKET_BYTES_MAX);
   // Withdraw the fake peer's claim to serve `/site`. Otherwise clients would wait for it as if it were a server that is
   // down.
-  for (let round = 0; round < 3; round++) await listed.say(target, BELIEVED, ["ConfigSync", { paths: [] }]);
-  await victims.judge(
+  for (let round = 0; round < 3; round++) await listed.sendGossip(target, BELIEVED, ["ConfigSync", { paths: [] }]);
+  await victims.expectUnharmed(
     "the same from the address of a listed server, and 3,000 watched paths",
     `${factor.toFixed(2)} bytes sent for each byte received; the longest datagram has ${listed.longest} bytes`,
   );
@@ -125,8 +125,8 @@ test("forged gossip neither aborts an upload nor produces a false receipt", asyn
   const forged = forgeries(name, asHex(image));
   for (; child.exitCode === null; count++) {
     for (const message of forged) {
-      await listed.say(target, BELIEVED, message);
-      await stranger.say(target, someone(), message);
+      await listed.sendGossip(target, BELIEVED, message);
+      await stranger.sendGossip(target, someone(), message);
     }
     await pause(5);
   }
@@ -137,8 +137,8 @@ test("forged gossip neither aborts an upload nor produces a false receipt", asyn
   expect(unlisted).toBeGreaterThan(0);
   const hosts = [...stdout.matchAll(/"type":"received","host":"(\w+)"/g)].map(([, host]) => host);
   expect(hosts.filter((host) => host !== "n1" && host !== "n2")).toEqual([]);
-  await victims.adopt("forged");
-  await victims.judge(
+  await victims.expectUploaded("forged");
+  await victims.expectUnharmed(
     "forged `Complete`, `CompleteAck`, `stalled` and `deleted` during an upload",
     `the upload succeeds after ${count * forged.length * 2} of them, ${unlisted} dropped as unlisted; only servers that have the image are counted`,
   );
@@ -154,7 +154,7 @@ test("drops a datagram flood and still completes an upload", { timeout: 60_000 }
       const message = EVERY[at % EVERY.length] as Gossip;
       const isBelieved = from === listed && message[0] !== "ConfigSync" && at % 4 === 1;
       if (at % 3 === 0) await from.send(target, garbage);
-      else await from.say(target, isBelieved ? BELIEVED : someone(), message);
+      else await from.sendGossip(target, isBelieved ? BELIEVED : someone(), message);
     }
     return FLOOD / ((performance.now() - before) / 1_000);
   })();
@@ -163,7 +163,7 @@ test("drops a datagram flood and still completes an upload", { timeout: 60_000 }
   const { unlisted, undecodable } = await refusedSince(refused);
   expect(unlisted).toBeGreaterThan(0);
   expect(undecodable).toBeGreaterThan(0);
-  await victims.judge(
+  await victims.expectUnharmed(
     `${FLOOD} datagrams, a third of them garbage, most with a new machine id each, half of them from a listed address`,
     `at ${Math.round(rate)} a second, ${unlisted} dropped as unlisted and ${undecodable} as garbage; an upload meanwhile took ${Math.round(took)} ms`,
   );
@@ -205,7 +205,7 @@ test("malformed datagrams do not crash a server", async () => {
   const { unlisted, undecodable } = await refusedSince(before);
   expect(unlisted).toBe(BOMBS.length);
   expect(undecodable).toBeGreaterThan(0);
-  await victims.judge(
+  await victims.expectUnharmed(
     BOMBS.map(([what]) => what).join(", "),
     `from an unlisted address all ${unlisted} dropped; from a listed one ${undecodable} refused, and invalid values in the others ignored`,
   );

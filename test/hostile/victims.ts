@@ -100,7 +100,7 @@ export class Victims {
   }
 
   /** Adds an image that the test uploaded itself to the expected state, and checks that nothing else changed. */
-  async adopt(name: string): Promise<void> {
+  async expectUploaded(name: string): Promise<void> {
     await until("both servers have it", () =>
       SERVERS.every((each) => existsSync(join(this.rig.rootOf(each), name))),
     );
@@ -112,7 +112,7 @@ export class Victims {
    * Checks that the servers survived an attack with their files unchanged and still accept uploads, then records the
    * outcome.
    */
-  async judge(attack: string, outcome: string): Promise<void> {
+  async expectUnharmed(attack: string, outcome: string): Promise<void> {
     const { rig } = this;
     for (const [at, each] of SERVERS.entries()) {
       if (rig.pidOf(each) !== this.#pids[at]) throw new Error(`server ${each} is another`);

@@ -269,9 +269,9 @@ export function createRig(more: RigOptions = {}) {
     verify(): readonly Effect[] {
       const op = verifies.shift();
       if (op === undefined) throw new Error("nothing to verify");
-      const waiting = node.life.operations.waiting.get(op);
+      const waiting = node.runtime.operations.waiting.get(op);
       const ticket = waiting?.kind === "verify" ? waiting.ticket : 0;
-      const count = node.publish.uploads.get(ticket)?.version.signatures.length ?? 0;
+      const count = node.admission.uploads.get(ticket)?.version.signatures.length ?? 0;
       return feed({ kind: "verified", op, holds: Array.from({ length: count }, () => true) });
     },
     upload(conn: number, id: number, name: string, image: ImageId, timestamp = WALL): readonly Effect[] {

@@ -14,7 +14,7 @@ import { findingOf, withWarmWorkers } from "../../sim/cli/findings.ts";
 import { allMutants } from "../../sim/cli/mutant.ts";
 import { simHere as sim, simulator } from "../sim/program.ts";
 
-const { fed } = simulator();
+const { simWithInput: fed } = simulator();
 
 /**
  * Mutants that are detected by a seed search, each with the oracle that it violates. Each range starts at a seed that

@@ -39,9 +39,9 @@ function addFile(tree: Tree, name: string): void {
 }
 
 /** Returns a fault that fails only the call at `position`, counted from 0. */
-function faultAt(position: number, errno: number): Fault & { hasStruck(): boolean } {
+function faultAt(position: number, errno: number): Fault & { hasFired(): boolean } {
   let seen = 0;
-  return Object.assign(() => (seen++ === position ? errno : null), { hasStruck: () => seen > position });
+  return Object.assign(() => (seen++ === position ? errno : null), { hasFired: () => seen > position });
 }
 
 test.each(["open", "write", "read", "fstat", "ftruncate", "fsync", "fdatasync", "statfs"])(
@@ -53,11 +53,11 @@ test.each(["open", "write", "read", "fstat", "ftruncate", "fsync", "fdatasync", 
     const bugs: unknown[] = [];
     let answers: number[] = [];
     const requests = createRequests(
-      { answer: (_, errno) => void answers.push(errno), notify: async () => {}, end: () => {} },
+      { respond: (_, errno) => void answers.push(errno), notify: async () => {}, end: () => {} },
       {
         files: keepingRoom(tree, room),
-        sight: { uid: 0, gid: 0, validMs: 0 },
-        room: () => ({ totalBytes: fs.statfsSync(folder).blocks, freeBytes: 0 }),
+        defaults: { uid: 0, gid: 0, validMs: 0 },
+        usage: () => ({ totalBytes: fs.statfsSync(folder).blocks, freeBytes: 0 }),
         deadlineMs: 60_000,
         catchUp: null,
         crashed: (error) => bugs.push(error),
@@ -115,7 +115,7 @@ test("loses no changes when any system call fails while a mount opens them", () 
     const again = openTree(changes);
     expect(contentOf(again), `call ${position}`).toEqual(["base: base", "mine: mine"]);
     again.close();
-    if (!fault.hasStruck()) break;
+    if (!fault.hasFired()) break;
   }
 });
 
@@ -138,7 +138,7 @@ test.each([EUCLEAN, EDQUOT])(
       const again = openTree(changes);
       expect(contentOf(again), `call ${position}`).toEqual(shown);
       again.close();
-      if (!fault.hasStruck()) break;
+      if (!fault.hasFired()) break;
     }
   },
 );
@@ -157,12 +157,12 @@ test("the block cache does not throw when any of its system calls fails", async 
     try {
       const cache = await openBlockCache(8, parent);
       cache?.put(new Uint8Array(32), 0, Buffer.from("block"));
-      await cache?.written();
-      cache?.look();
+      await cache?.flush();
+      cache?.rescan();
       await cache?.close();
     } finally {
       setFault(null);
     }
-    if (!fault.hasStruck()) break;
+    if (!fault.hasFired()) break;
   }
 });

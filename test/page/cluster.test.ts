@@ -34,7 +34,7 @@ function spread(state: "answers" | "silent") {
   const held = { paths: { [PATH]: { image: "old", timestamp: "2026-01-01T00:00:00.000Z" } } };
   const other = { address: "10.0.0.2:1", name: "n2", state, heard: 1, page: overview(fetches) };
   cluster.take(serversOf({ now: 2, self: overview({ hostname: "n1", ...held }), servers: [other] }));
-  const { image, holders, fetching, lacking } = cluster.spreadOf(PATH);
+  const { image, holders, fetching, behind: lacking } = cluster.spreadOf(PATH);
   return [image, holders.length, fetching.map(([, share]) => share), lacking.map(({ name }) => name)];
 }
 
@@ -55,7 +55,7 @@ test("describes what a downloaded but held version is waiting for", () => {
   };
   cluster.take(serversOf({ now: 2, self: overview({ hostname: "n1" }), servers: [other] }));
   expect(holdWords(cluster.spreadOf(PATH).hold)).toBe("canary rollout, step 1 of 3: waiting for n1");
-  expect(holdWords({ waitsFor: [], isChecked: true, step: null })).toBe("the check hook is running");
+  expect(holdWords({ waitsFor: [], isBeingChecked: true, step: null })).toBe("the check hook is running");
 });
 
 test("lists a server with both an IPv4 and an IPv6 address once", () => {

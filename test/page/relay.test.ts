@@ -59,7 +59,7 @@ const list = (count: number) =>
 
 function look(more: Partial<Question> = {}) {
   const question = { viewer: "v", epoch: "", after: -1, sees: [], paths: [], ...more };
-  return relay.answer(question) as {
+  return relay.respond(question) as {
     epoch: string;
     number: number;
     again_ms: number;

@@ -24,9 +24,9 @@ const LANGUAGES = [
 
 type Application = {
   /** Sends each line to the driver process, and returns its reply to each. */
-  readonly ask: (...lines: readonly string[]) => Promise<readonly string[]>;
+  readonly exchange: (...lines: readonly string[]) => Promise<readonly string[]>;
   readonly next: () => Promise<string>;
-  readonly tell: (line: string) => void;
+  readonly send: (line: string) => void;
 };
 type Place = {
   /** The path of the directory that the application reads. */
@@ -48,10 +48,10 @@ async function withApplication(
   const child = spawn(program, [...words, mode, path], { stdio: ["pipe", "pipe", "inherit"] });
   const lines = createInterface(child.stdout)[Symbol.asyncIterator]();
   const application: Application = {
-    async ask(...all) {
+    async exchange(...all) {
       const answers: string[] = [];
       for (const line of all) {
-        application.tell(line);
+        application.send(line);
         answers.push(await application.next());
       }
       return answers;
@@ -60,7 +60,7 @@ async function withApplication(
       const { value, done } = await lines.next();
       return done === true ? "ended" : value;
     },
-    tell: (line) => void child.stdin.write(`${line}\n`),
+    send: (line) => void child.stdin.write(`${line}\n`),
   };
   try {
     await use(application, { path, put: (version) => put(world, version) });
@@ -96,7 +96,7 @@ function remove(path: string): void {
 test.each(LANGUAGES)(
   "%s reads all files of a request from the version that it opened, even after a replace",
   (_, command) =>
-    withApplication(command, "read", async ({ ask }, { put }) => {
+    withApplication(command, "read", async ({ exchange: ask }, { put }) => {
       put("1");
       expect(await ask("open", "a")).toEqual(["opened", "1"]);
       put("2");
@@ -106,7 +106,7 @@ test.each(LANGUAGES)(
 );
 
 test.each(LANGUAGES)("%s gets ENOENT while the directory does not exist", (_, command) =>
-  withApplication(command, "read", async ({ ask }, { path, put }) => {
+  withApplication(command, "read", async ({ exchange: ask }, { path, put }) => {
     expect(await ask("open")).toEqual(["ENOENT"]);
     put("1");
     expect(await ask("open", "a", "close")).toEqual(["opened", "1", "closed"]);
@@ -118,7 +118,7 @@ test.each(LANGUAGES)("%s gets ENOENT while the directory does not exist", (_, co
 test.each(LANGUAGES)(
   "%s gets a version-gone error when its open version is deleted, and can then open the new version",
   (_, command) =>
-    withApplication(command, "read", async ({ ask }, { path, put }) => {
+    withApplication(command, "read", async ({ exchange: ask }, { path, put }) => {
       put("1");
       expect(await ask("open", "a")).toEqual(["opened", "1"]);
       put("2");
@@ -131,7 +131,7 @@ test.each(LANGUAGES)(
 test.each(LANGUAGES)(
   "%s gets a plain ENOENT for a file that is missing from the current version",
   (_, command) =>
-    withApplication(command, "read", async ({ ask }, { put }) => {
+    withApplication(command, "read", async ({ exchange: ask }, { put }) => {
       put("1");
       expect(await ask("open", "c")).toEqual(["opened", "ENOENT"]);
     }),
@@ -140,7 +140,7 @@ test.each(LANGUAGES)(
 test.each(LANGUAGES)(
   "%s is notified of each new version, but only of the latest if several arrive while its callback is busy",
   (_, command) =>
-    withApplication(command, "watch", async ({ next, tell }, { path, put }) => {
+    withApplication(command, "watch", async ({ next, send: tell }, { path, put }) => {
       put("1");
       expect(await next()).toBe("1");
       tell("go on");
@@ -158,7 +158,7 @@ test.each(LANGUAGES)(
 );
 
 test.each(LANGUAGES)("%s keeps watching after the parent directory is replaced", (_, command) =>
-  withApplication(command, "watch", async ({ next, tell }, { path, put }) => {
+  withApplication(command, "watch", async ({ next, send: tell }, { path, put }) => {
     put("1");
     expect(await next()).toBe("1");
     tell("go on");

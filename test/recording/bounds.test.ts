@@ -11,7 +11,7 @@ const PACKET_BYTES = 1_400;
 
 function recorderWith(images: number): {
   readonly recorder: Recorder;
-  readonly hear: (packets: number) => void;
+  readonly receivePackets: (packets: number) => void;
 } {
   const rig = createRig();
   rig.start(Array.from({ length: images }, (_, at) => found(pathOf(`i${at}`), stateOf(imageOf(at), WALL))));
@@ -20,7 +20,7 @@ function recorderWith(images: number): {
   const recorder = createRecorder({ machine, node: rig.node, sink: null });
   return {
     recorder,
-    hear(packets) {
+    receivePackets(packets) {
       for (let count = 0; count < packets; count++)
         recorder.machine.step(
           { kind: "datagram", from: addressOf(1), bytes: randomBytes(PACKET_BYTES) },
@@ -34,22 +34,22 @@ const sizeOf = (recorder: Recorder): number =>
   recorder.parts(null).reduce((sum, { length }) => sum + length, 0);
 
 test("the recorder stays below 32 MiB with 10,000 images, however many events arrive", async () => {
-  const { recorder, hear } = recorderWith(10_000);
+  const { recorder, receivePackets: hear } = recorderWith(10_000);
   let most = 0;
   for (let heard = 0; heard < 24 * MIB; heard += 2_000 * PACKET_BYTES) {
     hear(2_000);
     await setImmediate();
     if (heard % (6 * MIB) < 2_000 * PACKET_BYTES) most = Math.max(most, sizeOf(recorder));
   }
-  expect(recorder.trouble()).toBeNull();
+  expect(recorder.failure()).toBeNull();
   expect(most).toBeGreaterThan(5 * MIB);
   expect(most).toBeLessThan(32 * MIB);
 }, 60_000);
 
 test("the recorder stops and reports the reason when the server has more than 10,000 images", () => {
-  const { recorder, hear } = recorderWith(10_001);
+  const { recorder, receivePackets: hear } = recorderWith(10_001);
   hear(2_000);
-  expect(recorder.trouble()).toBe("the server has 10001 paths, but a recording can hold only 10000");
+  expect(recorder.failure()).toBe("the server has 10001 paths, but a recording can hold only 10000");
   expect(sizeOf(recorder)).toBeLessThan(100);
 });
 
@@ -62,10 +62,10 @@ test("the recorder skips an oversized event, and starts a new recording after a 
   wake();
   const frame = { kind: "frame", conn: 2 as ConnId, bytes: new Uint8Array(13 * MIB) } as const;
   recorder.machine.step(frame, rig.now());
-  expect(recorder.trouble()).toBe("a frame is too large");
+  expect(recorder.failure()).toBe("a frame is too large");
   wake();
-  expect(recorder.trouble()).toBe("a frame is too large");
+  expect(recorder.failure()).toBe("a frame is too large");
   rig.wait(10_000);
   wake();
-  expect(recorder.trouble()).toBeNull();
+  expect(recorder.failure()).toBeNull();
 });

@@ -51,7 +51,7 @@ test("replays a complete recording, and replays a truncated one with a warning",
   );
   const cut = await replay(whole.subarray(0, -9));
   expect(cut.text).toContain("The file is truncated: its last events are missing.");
-  expect(parseRecording(whole.subarray(0, -9)).isCut).toBe(true);
+  expect(parseRecording(whole.subarray(0, -9)).isTruncated).toBe(true);
 });
 
 test("drops the oldest events of a long recording, and replays from a later snapshot", async () => {
@@ -104,7 +104,7 @@ test("detects a corrupted byte anywhere in a recording", () => {
     const changed = Buffer.from(whole);
     changed[at] = (changed[at] ?? 0) ^ 0x10;
     expect(() => {
-      const { isCut } = parseRecording(changed);
+      const { isTruncated: isCut } = parseRecording(changed);
       if (isCut) throw new Error("cut: a length was changed");
     }).toThrow(/damaged at byte|cut/);
   }

@@ -11,7 +11,7 @@ import { replay } from "../../sim/recorded/replay.ts";
 const FOLDER = new URL("./kept/", import.meta.url);
 
 test.each(readdirSync(FOLDER))("replays the saved crash recording %s without failing", (name) => {
-  const { parts, isCut } = parseRecording(readFileSync(new URL(name, FOLDER)));
+  const { parts, isTruncated: isCut } = parseRecording(readFileSync(new URL(name, FOLDER)));
   expect(isCut).toBe(false);
   const { endedInStep, ended, failed, steps } = replay(function* () {
     for (const part of parts) yield inflateRawSync(part);

@@ -31,7 +31,7 @@ export class Mounts {
   }
 
   /** Runs the subcommand `mount commit`, `mount discard` or `mount end` on an existing mount. */
-  later(verb: string, name: string, ...options: readonly string[]): Promise<Ended> {
+  control(verb: string, name: string, ...options: readonly string[]): Promise<Ended> {
     return this.#rig.client(["mount", verb, ...options, this.at(name)]);
   }
 

@@ -34,8 +34,8 @@ type Download = Version & { readonly path: VPath; client: Ask | null; stalled: b
 type Ask = (request: Request) => Promise<Response>;
 type Step = "blocks" | "commit";
 
-/** `patienceMs` is how long a download must go without a block before it may be aborted. The real 0.6.12 uses 120 s. */
-export type OldCluster = { readonly peers: readonly string[]; readonly patienceMs: number };
+/** `stallTimeoutMs` is how long a download must go without a block before it may be aborted. The real 0.6.12 uses 120 s. */
+export type OldCluster = { readonly peers: readonly string[]; readonly stallTimeoutMs: number };
 
 const MACHINE = oldStatus()["machine_id"] as MachineId;
 const RETRY_MS = 100;
@@ -78,7 +78,7 @@ export class OldServer {
   static async listen(
     address: string,
     port: number,
-    cluster: OldCluster = { peers: [], patienceMs: Infinity },
+    cluster: OldCluster = { peers: [], stallTimeoutMs: Infinity },
   ): Promise<OldServer> {
     const server = new OldServer(port, cluster);
     server.#sockets.on("connection", (socket) => server.#serve(socket));
@@ -340,7 +340,7 @@ export class OldServer {
   /** Requests data from the client and each peer until one provides it. Returns null if the download is aborted. */
   async #fetch(download: Download, request: Request): Promise<Uint8Array | null> {
     const { path, image } = download;
-    const { peers, patienceMs } = this.#cluster;
+    const { peers, stallTimeoutMs: patienceMs } = this.#cluster;
     await sleep(0); // Yield, so that the response to the upload is sent first.
     while (!this.#isClosed) {
       const sources = peers.map(

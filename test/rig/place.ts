@@ -8,7 +8,7 @@ export type Place = {
   /** Returns a node's IP address. Servers are numbered from 1, and hosts that the test itself plays from `HAND`. */
   addressOf(node: number): string;
   /** Returns the command prefix that runs a process in the node's network namespace, if it has one. */
-  under(node: number): readonly string[];
+  commandPrefix(node: number): readonly string[];
   close(): void;
 };
 
@@ -22,7 +22,7 @@ const HANDS = 4;
  */
 export async function loopback(net: string): Promise<Place> {
   const port = await freePort(`${net}.1`);
-  return { port, addressOf: (node) => `${net}.${node}`, under: () => [], close: () => undefined };
+  return { port, addressOf: (node) => `${net}.${node}`, commandPrefix: () => [], close: () => undefined };
 }
 
 /** Returns a TCP port that is currently free on `host`. */
@@ -103,7 +103,7 @@ export function namespacePlace(row: number, servers: number): Place {
   return {
     port: PORT,
     addressOf,
-    under: (node) => ["ip", "netns", "exec", nameOf(node)],
+    commandPrefix: (node) => ["ip", "netns", "exec", nameOf(node)],
     close() {
       for (const node of nodes) spawnSync("ip", ["netns", "del", nameOf(node)]);
       spawnSync("ip", ["link", "del", bridge]);

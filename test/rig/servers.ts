@@ -25,29 +25,29 @@ export type Key = {
 };
 
 export class Servers {
-  readonly folder: string;
+  readonly directory: string;
   /** The upload key that every server's `master.key` contains. */
   readonly key: Key;
-  protected readonly place: Place;
+  protected readonly testNetwork: Place;
   readonly #running = new Map<number, Running>();
   /** Every process started for each server, including those that have exited. */
   readonly #starts = new Map<number, Running[]>();
 
   /** @param parent The directory in which to create the temporary directory. */
   constructor(place: Place, parent: string = tmpdir()) {
-    this.place = place;
-    this.folder = mkdtempSync(join(parent, "ciruela-rig-"));
+    this.testNetwork = place;
+    this.directory = mkdtempSync(join(parent, "ciruela-rig-"));
     this.key = this.newKey("key");
   }
 
   get port(): number {
-    return this.place.port;
+    return this.testNetwork.port;
   }
   path(...parts: readonly string[]): string {
-    return join(this.folder, ...parts);
+    return join(this.directory, ...parts);
   }
   addressOf(server: number): string {
-    return this.place.addressOf(server);
+    return this.testNetwork.addressOf(server);
   }
   /** Returns the directory in which a server stores the images of a base directory. */
   rootOf(server: number, key = "site"): string {
@@ -92,7 +92,7 @@ export class Servers {
     options: StartOptions = {},
     startMs = START_MS_MAX,
   ): Promise<void> {
-    const running = start([...this.place.under(server), ...command], options);
+    const running = start([...this.testNetwork.commandPrefix(server), ...command], options);
     this.#starts.set(server, [...(this.#starts.get(server) ?? []), running]);
     this.#running.set(server, running);
     const deadline = performance.now() + startMs;
@@ -118,7 +118,7 @@ export class Servers {
   }
 
   /** Throws if a server that should be running has exited. */
-  alive(): void {
+  assertAlive(): void {
     for (const [server, running] of this.#running) {
       const end = running.end();
       if (end !== null) this.fail(`${this.nameOf(server)} has ended with ${end}`);
@@ -136,7 +136,7 @@ export class Servers {
 
   /** Fetches and parses a JSON status page. Throws unless the HTTP status is 200. */
   async page(server: number, path = "/status/"): Promise<unknown> {
-    const { status, body } = await this.answer(server, path);
+    const { status, body } = await this.fetchPage(server, path);
     if (status !== 200) this.fail(`page ${path} of server ${server}: status ${status}`);
     try {
       return JSON.parse(body);
@@ -149,7 +149,7 @@ export class Servers {
    * Fetches a page and returns the response whatever its status. Retries once, because a request can fail on a busy
    * machine.
    */
-  async answer(server: number, path: string): Promise<Answer> {
+  async fetchPage(server: number, path: string): Promise<Answer> {
     try {
       return await this.#get(server, path).catch(() => this.#get(server, path));
     } catch (error) {
@@ -164,8 +164,8 @@ export class Servers {
   async close(): Promise<void> {
     const crashed = [...this.#running].find(([, running]) => running.end() === CRASHED);
     await Promise.all(this.started.map((each) => this.stop(each, "SIGKILL")));
-    this.place.close();
-    rmSync(this.folder, { recursive: true, force: true });
+    this.testNetwork.close();
+    rmSync(this.directory, { recursive: true, force: true });
     if (crashed !== undefined)
       this.fail(`${this.nameOf(crashed[0])} has crashed`, crashed[1].log().slice(-2_000));
   }

@@ -24,23 +24,23 @@ test("an image keeps the age of its first signature when it is signed again or r
   const { ages, sign } = signedAt(1_000);
   ages.committed("n1", PATH, "aa", 5);
   sign(9_000);
-  expect(ages.firstAt("n1", PATH, "aa", 6)).toBe(1_000);
+  expect(ages.firstSignedAt("n1", PATH, "aa", 6)).toBe(1_000);
   ages.committed("n1", PATH, "aa", 10); // A repair commits the same image again.
-  expect(ages.firstAt("n1", PATH, "aa", 6)).toBe(1_000);
+  expect(ages.firstSignedAt("n1", PATH, "aa", 6)).toBe(1_000);
 });
 
 test("an image's age is uncertain before its commit, after a restart, or if the server may have missed an older signature", () => {
   const { ages, sign } = signedAt(1_000);
   ages.committed("n1", PATH, "aa", 5);
-  expect(ages.firstAt("n1", PATH, "aa", 4)).toBeNull();
-  expect(ages.firstAt("n2", PATH, "aa", 6)).toBeNull();
+  expect(ages.firstSignedAt("n1", PATH, "aa", 4)).toBeNull();
+  expect(ages.firstSignedAt("n2", PATH, "aa", 6)).toBeNull();
   sign(500);
-  expect(ages.firstAt("n1", PATH, "aa", 6)).toBeNull();
+  expect(ages.firstSignedAt("n1", PATH, "aa", 6)).toBeNull();
   const other = signedAt(1_000);
   other.ages.committed("n1", PATH, "aa", 5);
-  other.ages.doubt("n1");
-  expect(other.ages.firstAt("n1", PATH, "aa", 6)).toBeNull();
+  other.ages.invalidate("n1");
+  expect(other.ages.firstSignedAt("n1", PATH, "aa", 6)).toBeNull();
   const twice = signedAt(1_000, 2_000);
   twice.ages.committed("n1", PATH, "aa", 5);
-  expect(twice.ages.firstAt("n1", PATH, "aa", 6)).toBeNull();
+  expect(twice.ages.firstSignedAt("n1", PATH, "aa", 6)).toBeNull();
 });

@@ -20,8 +20,8 @@ function damaged(): Damage {
   const ledger = createLedger();
   ledger.expect({ id: 1, path: PATH, content: new Map(), key: "known", mode: "replace", old: null });
   ledger.note({ kind: "signed", upload: 1, timestamp: 1_000, image: IMAGE });
-  const damage = createDamage(ledger, { shownAt: () => ({ ids: [1], spoilt: true }) });
-  damage.happened("n1", 10);
+  const damage = createDamage(ledger, { shownAt: () => ({ ids: [1], isCorrupted: true }) });
+  damage.recordFault("n1", 10);
   return damage;
 }
 
@@ -42,22 +42,22 @@ function receipt(): readonly Effect[] {
 
 test("corruption must be detected by a periodic scrub, or by the scrub after an unclean shutdown", () => {
   const damage = damaged();
-  expect(damage.unfound(SITE, false)).toBeNull();
-  expect(damage.unfound(SITE, true)).toBe(PATH);
+  expect(damage.findUndetected(SITE, false)).toBeNull();
+  expect(damage.findUndetected(SITE, true)).toBe(PATH);
   damage.said(saidOf("last_run_cut", { time: 20 }));
-  expect(damage.unfound(SITE, false)).toBe(PATH);
+  expect(damage.findUndetected(SITE, false)).toBe(PATH);
   damage.said(saidOf("image_damaged", { path: PATH, time: 30 }));
-  expect(damage.unfound(SITE, true)).toBeNull();
+  expect(damage.findUndetected(SITE, true)).toBeNull();
 });
 
 test("a scrub may miss corruption if it started earlier or skipped the image during a download", () => {
   const before = damaged();
   before.said(saidOf("last_run_cut", { time: 5 }));
-  expect(before.unfound(SITE, false)).toBeNull();
+  expect(before.findUndetected(SITE, false)).toBeNull();
   const busy = damaged();
   busy.said(saidOf("last_run_cut", { time: 20 }));
   busy.said(saidOf("download_started", { path: PATH, time: 30 }));
-  expect(busy.unfound(SITE, false)).toBeNull();
+  expect(busy.findUndetected(SITE, false)).toBeNull();
 });
 
 test("a server must not send a receipt for a re-uploaded image until its corrupted copy is repaired", () => {

@@ -19,7 +19,7 @@ function newDisk(): SimDisk {
 }
 
 const shown = (disk: SimDisk): readonly string[] =>
-  disk.layers(ROOT).map(({ path, durability }) => `${path} ${durability}`);
+  disk.listDurability(ROOT).map(({ path, durability }) => `${path} ${durability}`);
 
 test("a file's name, its content and its removal each become durable only after the matching sync", () => {
   const disk = newDisk();
@@ -51,10 +51,10 @@ test("a file's name, its content and its removal each become durable only after 
   ]);
 });
 
-type Act = { readonly what: number; readonly dir: boolean; readonly name: number; readonly other: number };
+type Act = { readonly opcode: number; readonly dir: boolean; readonly name: number; readonly other: number };
 
 /** Performs one file-system operation in the root or in the directory `d`. The caller ignores operations that fail. */
-function* perform(disk: SimDisk, { what, dir, name, other }: Act): StorageProgram<void> {
+function* perform(disk: SimDisk, { opcode: what, dir, name, other }: Act): StorageProgram<void> {
   const top = yield* calls.root(ROOT);
   const inner = disk.tree(ROOT).has("d") ? yield* calls.openDirectory(top, "d" as FileName) : top;
   const at = dir ? inner : top;
@@ -81,7 +81,7 @@ function* perform(disk: SimDisk, { what, dir, name, other }: Act): StorageProgra
   }
 }
 
-const acts = fc.array(fc.record({ what: fc.nat(7), dir: fc.boolean(), name: fc.nat(1), other: fc.nat(1) }), {
+const acts = fc.array(fc.record({ opcode: fc.nat(7), dir: fc.boolean(), name: fc.nat(1), other: fc.nat(1) }), {
   minLength: 1,
   maxLength: 14,
 });
@@ -98,7 +98,7 @@ test("entries labelled durable survive every power cut", () => {
           if (!(error instanceof FsFailure)) throw error;
         }
       }
-      const layers = disk.layers(ROOT);
+      const layers = disk.listDurability(ROOT);
       const volatile = layers.filter(({ durability }) => durability !== "durable");
       for (const { durability } of layers) counts.set(durability, (counts.get(durability) ?? 0) + 1);
       const before = disk.tree(ROOT);

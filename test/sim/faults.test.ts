@@ -19,9 +19,9 @@ const UPLOAD = "at 500ms upload c1 /site/current #7 files=6 to n1";
 
 type Seen = {
   readonly outcome: Outcome;
-  readonly marks: readonly string[];
-  readonly mishaps: readonly Mishap["kind"][];
-  readonly heard: readonly { readonly host: string; readonly time: number; readonly event: Event }[];
+  readonly traceEvents: readonly string[];
+  readonly networkFaults: readonly Mishap["kind"][];
+  readonly received: readonly { readonly host: string; readonly time: number; readonly event: Event }[];
 };
 
 function runOf(...lines: readonly string[]): Seen {
@@ -42,7 +42,7 @@ function runSeed(seed: number, ...lines: readonly string[]): Seen {
     reader: { moment: ({ host, time, event }) => void heard.push({ host, time, event }) },
   });
   expect(outcome.failure).toBeNull();
-  return { outcome, marks, mishaps, heard };
+  return { outcome, traceEvents: marks, networkFaults: mishaps, received: heard };
 }
 
 function holds({ outcome }: Seen, host: string): boolean {
@@ -70,7 +70,7 @@ describe("membership changes", () => {
 
   test("a server with an empty peer list gets its peers back when faults are healed, and catches up", () => {
     const seen = runOf("at 100ms peers n2 peers=", UPLOAD, "at 2s heal");
-    expect(seen.heard.filter(({ event }) => event.kind === "peers_resolved")).toHaveLength(5);
+    expect(seen.received.filter(({ event }) => event.kind === "peers_resolved")).toHaveLength(5);
     expect(holds(seen, "n2")).toBe(true);
   });
 });
@@ -81,7 +81,7 @@ describe("disk faults", () => {
     (disk) => {
       const seen = runOf("at 400ms save n3", UPLOAD, `at 3s crash n3 disk=${disk}`, "at 4s start n3");
       expect(seen.outcome.faults[disk === "n1" ? "disk_copied" : `disk_${disk}`]).toBe(1);
-      expect(seen.marks.filter((mark) => mark === "n3 download_done")).toHaveLength(disk === "n1" ? 1 : 2);
+      expect(seen.traceEvents.filter((mark) => mark === "n3 download_done")).toHaveLength(disk === "n1" ? 1 : 2);
       expect(holds(seen, "n3")).toBe(true);
     },
   );
@@ -106,14 +106,14 @@ describe("disk faults", () => {
     ["crash n2 disk=kept", 1],
   ])("after `%s` the server logs an unclean shutdown %i times", (verb, cuts) => {
     const seen = runOf(UPLOAD, `at 4s ${verb}`, "at 5s start n2", "at 6s heal");
-    expect(seen.marks.filter((mark) => mark === "n2 recovered")).toHaveLength(2);
-    expect(seen.marks.filter((mark) => mark === "n2 last_run_cut")).toHaveLength(cuts);
+    expect(seen.traceEvents.filter((mark) => mark === "n2 recovered")).toHaveLength(2);
+    expect(seen.traceEvents.filter((mark) => mark === "n2 last_run_cut")).toHaveLength(cuts);
     expect(holds(seen, "n2")).toBe(true);
   });
 
   test("a server downloads an image again after it is deleted from its disk", () => {
     const seen = runOf(UPLOAD, "at 3s remove n2 /site/current");
-    expect(seen.marks).toContain("n2 image_missing");
+    expect(seen.traceEvents).toContain("n2 image_missing");
     expect(holds(seen, "n2")).toBe(true);
   });
 
@@ -134,7 +134,7 @@ describe("disk faults", () => {
 });
 
 describe("connection faults", () => {
-  const reasons = ({ heard }: Seen): readonly string[] =>
+  const reasons = ({ received: heard }: Seen): readonly string[] =>
     heard.flatMap(({ host, event }) => (event.kind === "conn_closed" ? [`${host} ${event.why}`] : []));
 
   test("both ends see a connection reset", () => {
@@ -149,14 +149,14 @@ describe("connection faults", () => {
 
   test("a server whose reads are stalled receives its frames only after the stall ends", () => {
     const seen = runOf("at 400ms stall n1 for=2s", UPLOAD, "at 3s heal");
-    const frames = seen.heard.filter(({ host, event }) => host === "n1" && event.kind === "frame");
+    const frames = seen.received.filter(({ host, event }) => host === "n1" && event.kind === "frame");
     expect(frames.length).toBeGreaterThan(0);
     expect(Math.min(...frames.map(({ time }) => time))).toBeGreaterThanOrEqual(2_400_000);
   });
 
   test("corrupted and oversized datagrams are reported as separate network faults", () => {
     const seen = runOf("link *>* corrupt=30/100", "link n1>n2 mtu=100", UPLOAD, "at 4s heal");
-    expect(seen.mishaps).toEqual(expect.arrayContaining(["corrupt", "mtu"]));
+    expect(seen.networkFaults).toEqual(expect.arrayContaining(["corrupt", "mtu"]));
   });
 });
 
@@ -169,7 +169,7 @@ describe("Byzantine servers", () => {
     const refused: string[] = [];
     for (let seed = 1; seed <= 6; seed++) {
       const seen = runSeed(seed, `at 100ms betray n1 how=${how}`, upload);
-      refused.push(...seen.marks.filter((each) => each.endsWith(mark) && !each.startsWith("n1")));
+      refused.push(...seen.traceEvents.filter((each) => each.endsWith(mark) && !each.startsWith("n1")));
       expect(holds(seen, "n3")).toBe(true);
     }
     expect(refused).not.toEqual([]);
@@ -217,7 +217,7 @@ describe("faults triggered by a server's phase", () => {
     const upload = "at 4s upload c2 /site/current #8 files=4 to n1";
     const seen = runOf("when n2 committing nth=2 +7ms pause n2", UPLOAD, upload, "at 6s heal");
     expect(seen.outcome.faults).toMatchObject({ pause: 1 });
-    const committed = seen.marks.filter((mark) => mark === "n2 download_done");
+    const committed = seen.traceEvents.filter((mark) => mark === "n2 download_done");
     expect(committed).toHaveLength(2);
   });
 
@@ -262,17 +262,17 @@ describe("network partitions", () => {
   test("a split separates two groups of servers, and counts as partial if a server is in neither", () => {
     const whole = runOf("at 100ms split n1 n2,n3", UPLOAD, "at 3s heal");
     expect(whole.outcome.faults).toMatchObject({ split: 1 });
-    expect(whole.marks.filter((mark) => mark.startsWith("n2")).length).toBeGreaterThan(0);
+    expect(whole.traceEvents.filter((mark) => mark.startsWith("n2")).length).toBeGreaterThan(0);
     const bridged = runOf("at 100ms split n1 n3", UPLOAD, "at 3s upload c2 /site/other #1 files=1 to n2");
     expect(bridged.outcome.faults).toMatchObject({ partial: 1 });
-    expect(bridged.mishaps).toContain("cut");
+    expect(bridged.networkFaults).toContain("cut");
   });
 });
 
 describe("delays and slow links", () => {
   test("a hang fault delays exactly one file-system call", () => {
     const doneAt = (seen: Seen): number =>
-      seen.heard.find(({ host, event }) => host === "n2" && event.kind === "disk_done" && event.result.ok)
+      seen.received.find(({ host, event }) => host === "n2" && event.kind === "disk_done" && event.result.ok)
         ?.time ?? 0;
     const quick = runOf(UPLOAD, "at 4s heal");
     const slow = runOf("when n2 committing hang n2 sync for=2s", UPLOAD, "at 4s heal");
@@ -281,7 +281,7 @@ describe("delays and slow links", () => {
     // The first disk request is startup recovery, which the hang does not affect.
     expect(doneAt(slow)).toBe(doneAt(quick));
     const lastOf = (seen: Seen): number =>
-      seen.heard.filter(({ host, event }) => host === "n2" && event.kind === "disk_done").at(-1)?.time ?? 0;
+      seen.received.filter(({ host, event }) => host === "n2" && event.kind === "disk_done").at(-1)?.time ?? 0;
     expect(lastOf(slow) - lastOf(quick)).toBeGreaterThan(1_500_000);
   });
 
@@ -291,9 +291,9 @@ describe("delays and slow links", () => {
       UPLOAD,
       "at 110s upload c2 /site/current #8 files=2 to n2",
     );
-    for (const kind of ["burst", "loss", "tail", "dup", "dup_old"]) expect(seen.mishaps).toContain(kind);
-    const burst = seen.mishaps.filter((kind) => kind === "burst").length;
-    expect(burst).toBeGreaterThan(seen.mishaps.filter((kind) => kind === "loss").length / 2);
+    for (const kind of ["burst", "loss", "tail", "dup", "dup_old"]) expect(seen.networkFaults).toContain(kind);
+    const burst = seen.networkFaults.filter((kind) => kind === "burst").length;
+    expect(burst).toBeGreaterThan(seen.networkFaults.filter((kind) => kind === "loss").length / 2);
   });
 
   test("a link with too little bandwidth overflows its queue", () => {
@@ -304,7 +304,7 @@ describe("delays and slow links", () => {
       "at 3s join n4 peers=n1,n2,n3",
       "at 9s heal",
     );
-    expect(seen.mishaps).toContain("queue");
+    expect(seen.networkFaults).toContain("queue");
   });
 });
 
@@ -336,14 +336,14 @@ describe("mass crashes and identity changes", () => {
   test("the cluster recovers an image after every server loses power at once", () => {
     const seen = runOf(UPLOAD, "at 1s crash * disk=weak", "at 2s start *");
     expect(seen.outcome.faults).toMatchObject({ mass_crash: 3, crash_weak: 3 });
-    expect(seen.marks.filter((mark) => mark.endsWith(" recovered"))).toHaveLength(6);
+    expect(seen.traceEvents.filter((mark) => mark.endsWith(" recovered"))).toHaveLength(6);
     for (const name of ["n1", "n2", "n3"]) expect(holds(seen, name)).toBe(true);
   });
 
   test("a server that restarts with a new machine ID keeps its images", () => {
     const seen = runOf(UPLOAD, "at 2s crash n2 disk=weak", "at 3s start n2 machine=n9");
     expect(seen.outcome.sights["machine_changed"]).toBe(1);
-    expect(seen.marks.filter((mark) => mark === "n2 download_done")).toHaveLength(1);
+    expect(seen.traceEvents.filter((mark) => mark === "n2 download_done")).toHaveLength(1);
     expect(holds(seen, "n2")).toBe(true);
   });
 });
@@ -351,7 +351,7 @@ describe("mass crashes and identity changes", () => {
 describe("upload faults", () => {
   test("rejects an upload signed with an unknown key", () => {
     const seen = runOf("at 500ms upload c1 /site/current #7 files=2 key=stranger to n1");
-    expect(seen.marks).toContain("n1 upload_refused signature_mismatch");
+    expect(seen.traceEvents).toContain("n1 upload_refused signature_mismatch");
     expect(holds(seen, "n1")).toBe(false);
   });
 

@@ -58,7 +58,7 @@ test("chunked file content behaves like a flat byte array under writes, resizes 
         expect(equalBytes(wholeOf(kept), before)).toBe(true); // Earlier snapshots must be unaffected.
       }
       expect(equalBytes(sliceOf(bytes, from, to), twin.subarray(from, Math.max(from, to)))).toBe(true);
-      expect(bytes.pieces.slice(0, -1).every((piece) => piece.length === PIECE_BYTES)).toBe(true);
+      expect(bytes.chunks.slice(0, -1).every((piece) => piece.length === PIECE_BYTES)).toBe(true);
       expect(equalFileBytes(bytes, fileBytesOf(twin))).toBe(true);
     }),
     { numRuns: 60 },
@@ -105,14 +105,14 @@ test("a message that ends in a byte string shares that string in transit, and is
     response: { type: "GetBlock", data: block },
   });
   const parcel = pieces.pack(message);
-  expect(parcel.piece).toBe(pieces.shared(block));
+  expect(parcel.payload).toBe(pieces.shared(block));
   const there = pieces.unpack(parcel);
   expect(there).toEqual(message);
   const start = parcel.head.length;
-  expect(pieces.shared(there.subarray(start))).toBe(parcel.piece);
+  expect(pieces.shared(there.subarray(start))).toBe(parcel.payload);
   // A view of the same length at a different offset must not be mistaken for the shared chunk.
   expect(pieces.shared(there.subarray(start - 1, -1))).toEqual(message.subarray(start - 1, -1));
 
   for (const other of [message.subarray(0, -1), message.subarray(start)])
-    expect(pieces.pack(other)).toEqual({ length: other.length, head: other, piece: null });
+    expect(pieces.pack(other)).toEqual({ length: other.length, head: other, payload: null });
 });

@@ -26,7 +26,7 @@ test.each([1, 8])(
     const places = hunted(work, 200, jobs);
     expect(work.isKept(0)).toBe(false);
     expect(places.findIndex((at) => work.isKept(at))).toBe(jobs);
-    const planned = places.filter((at) => !work.isKept(at)).map((at) => work.wordsOf(at));
+    const planned = places.filter((at) => !work.isKept(at)).map((at) => work.argumentsOf(at));
     expect(planned).toEqual(planned.map((_, at) => `--seed ${5 + at}`));
     const { seeds, kept } = work.shares();
     expect(seeds / (seeds + kept)).toBeGreaterThan(0.48);
@@ -40,7 +40,7 @@ test("runs each regression script first unchanged, and then with other seeds", a
   const scripts = kept.map((at) => (work.of(at) as { script: string }).script);
   expect(scripts.slice(0, texts.length).toSorted()).toEqual(texts.toSorted());
   expect(scripts[texts.length]).toBe(scripts[0]?.replace(/^seed \d+/, "seed 5"));
-  expect(work.wordsOf(kept[texts.length] ?? 0)).toMatch(
+  expect(work.argumentsOf(kept[texts.length] ?? 0)).toMatch(
     /^--script test\/sim\/scripts\/[a-z0-9-]+\.sim --seed 5$/,
   );
 });

@@ -38,10 +38,10 @@ function orderOf(...paths: readonly (keyof typeof SIGNED)[]): () => void {
     ledger.expect({ id, path, content: new Map(), key: "known", mode: "replace", old: null });
     ledger.note({ kind: "signed", upload: id, timestamp, image: "aa" });
   }
-  const order = createOrder(ledger, { shownAt: () => ({ ids: [], spoilt: false }) });
-  order.stepped(stepOf({ site: SITE, event: listing() }));
+  const order = createOrder(ledger, { shownAt: () => ({ ids: [], isCorrupted: false }) });
+  order.stepped(stepOf({ server: SITE, event: listing() }));
   return () => {
-    for (const path of paths) order.stepped(stepOf({ site: SITE, effects: verify(path) }));
+    for (const path of paths) order.stepped(stepOf({ server: SITE, effects: verify(path) }));
   };
 }
 

@@ -74,9 +74,9 @@ function metrics(downloads: number, changedAt: number, behind = downloads): read
 test("detects wrong downloads, counts and directories on each status page", () => {
   const truth: Truth = {
     host: "n1",
-    shown: new Map([["/site/a", ["aaaa"]]]),
+    served: new Map([["/site/a", ["aaaa"]]]),
     fetched: new Map([["/site/b", "bbbb"]]),
-    isSteady: true,
+    isStable: true,
     keys: ["site"],
   };
   const pages: Record<string, unknown> = {
@@ -128,7 +128,7 @@ test("detects wrong downloads, counts and directories on each status page", () =
 
 test("detects a server that blames a peer or its disk for a fault that did not happen", () => {
   const say = (mark: string, ofBytes: boolean, ofDisk: boolean) => (): void =>
-    judgeBlame("n1", mark, { path: "/site/a", holder: "n2", what: "store", code: "io" }, { ofBytes, ofDisk });
+    judgeBlame("n1", mark, { path: "/site/a", holder: "n2", what: "store", code: "io" }, { hasCorruption: ofBytes, hasDiskFault: ofDisk });
   expect(say("block_refused", false, true)).toThrow("falsely_blamed: n1 reported block_refused against n2");
   expect(say("block_refused", true, false)).not.toThrow();
   expect(say("disk_failed", false, false)).toThrow("a disk failure in store");

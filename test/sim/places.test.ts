@@ -10,7 +10,7 @@ const HALF_SECOND = 500_000;
  * its image name.
  */
 function said(...marks: readonly (readonly [mark: string, name: string])[]): () => void {
-  const places = createPlaces({ ofBaseMax: 2, idleMs: 60_000 });
+  const places = createPlaces({ perBaseMax: 2, idleMs: 60_000 });
   return () => {
     for (const [at, [mark, name]] of marks.entries())
       places.said(saidOf(mark, { path: `/site/${name}`, time: at * HALF_SECOND }));

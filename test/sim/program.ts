@@ -14,7 +14,7 @@ export type Ended = { readonly code: number | null; readonly out: string; readon
 export type Simulator = {
   readonly sim: (...words: readonly string[]) => Promise<Ended>;
   /** Runs the simulator with `input` on its stdin. */
-  readonly fed: (input: string, ...words: readonly string[]) => Promise<Ended>;
+  readonly simWithInput: (input: string, ...words: readonly string[]) => Promise<Ended>;
 };
 
 /** Runs a simulator command in the current process, which lets consecutive commands reuse their workers. */
@@ -49,5 +49,5 @@ export function simulator(): Simulator {
     const code = await new Promise<number | null>((resolve) => child.once("close", resolve));
     return { code, out, err };
   }
-  return { sim: (...words) => fed("", ...words), fed };
+  return { sim: (...words) => fed("", ...words), simWithInput: fed };
 }

@@ -48,7 +48,7 @@ const before: Covered = [
 test("reports the functions that were never called, and the untaken branches of the others", () => {
   const reached = createReached(code, map);
   reached.add(before);
-  expect(reached.reach()).toEqual({
+  expect(reached.result()).toEqual({
     functions: 3,
     entered: [{ file: "kernel/x.ts", line: 1, name: "first" }],
     neverEntered: [
@@ -62,7 +62,7 @@ test("reports the functions that were never called, and the untaken branches of 
 test("does not count the bundler's module wrapper as a kernel function", () => {
   const reached = createReached(code, map);
   reached.add([{ functionName: "kernel/x.ts", ranges: [whole] }, ...before.slice(1)]);
-  expect(reached.reach().entered).toEqual([]);
+  expect(reached.result().entered).toEqual([]);
 });
 
 test("counts a function or branch as covered if any worker reached it", () => {
@@ -75,7 +75,7 @@ test("counts a function or branch as covered if any worker reached it", () => {
     { functionName: "", ranges: [inner] },
     { functionName: "second", ranges: [second] },
   ]);
-  const { entered, neverEntered, neverTaken } = reached.reach();
+  const { entered, neverEntered, neverTaken } = reached.result();
   expect(entered.map(({ name }) => name)).toEqual(["first", "refuse"]);
   expect(neverEntered.map(({ name }) => name)).toEqual(["in refuse", "second"]);
   expect(neverTaken).toEqual([]);

@@ -17,7 +17,7 @@ const UPLOAD = "at 5s upload c1 /site/a #1 files=3 bytes=90000 to n1";
  * had the image.
  */
 function runOf(fault: string): {
-  readonly told: readonly string[];
+  readonly reported: readonly string[];
   readonly doneAt: number;
 } {
   const parsed = parseScript(`seed 1\ncluster 3 stillMs=5000\nat 4s ${fault}\n${UPLOAD}\nat 50s heal`);
@@ -34,7 +34,7 @@ function runOf(fault: string): {
     },
   });
   expect(outcome.failure).toBeNull();
-  return { told: [...told].toSorted((a, b) => (a < b ? -1 : 1)), doneAt };
+  return { reported: [...told].toSorted((a, b) => (a < b ? -1 : 1)), doneAt };
 }
 
 /**
@@ -54,7 +54,7 @@ test.each([
 ])(
   "during `%s` the servers report the cause of the stall, and the image arrives once the fault ends",
   (fault, expected) => {
-    const { told, doneAt } = runOf(fault);
+    const { reported: told, doneAt } = runOf(fault);
     expect(told).toEqual(expected);
     expect(doneAt).toBeGreaterThan(49);
   },
@@ -63,7 +63,7 @@ test.each([
 test.each(["cut n3 * only=datagrams", "cut n3>* only=large"])(
   "`%s` does not delay the image or cause a problem report",
   (fault) => {
-    const { told, doneAt } = runOf(fault);
+    const { reported: told, doneAt } = runOf(fault);
     expect(told).toEqual([]);
     expect(doneAt).toBeLessThan(10);
   },

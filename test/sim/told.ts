@@ -2,7 +2,7 @@
 import type { Said, Step } from "../../sim/oracle/judge.ts";
 import type { Site } from "../../sim/oracle/trees.ts";
 
-const USUAL = { host: "n1", site: { host: "n1" } as Site, time: 0, doubt: false };
+const USUAL = { host: "n1", server: { host: "n1" } as Site, time: 0, mayBeCorrupt: false };
 
 export function saidOf(mark: string, more: Partial<Said>): Said {
   return { ...USUAL, mark, fields: {}, path: "", image: "", reason: "", latest: 0, ...more };

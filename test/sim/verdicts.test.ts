@@ -36,7 +36,7 @@ function supersededBy(timestamp: number): () => void {
   );
   const say = (mark: string, image: string): void =>
     verdicts.said(
-      saidOf(mark, { site: SITE, path: PATH, image, reason: "", time: 5, latest: 9_000, doubt: false }),
+      saidOf(mark, { server: SITE, path: PATH, image, reason: "", time: 5, latest: 9_000, mayBeCorrupt: false }),
     );
   return () => {
     say("download_started", "aa");
@@ -60,14 +60,14 @@ function refusedAfter(later: number, isWhole: boolean): () => void {
     ledger.expect({ id, path: PATH, content: new Map(), key: "known", mode: "append", old: null });
     ledger.note({ kind: "signed", upload: id, timestamp: 2_000 + id, image });
   }
-  const trees = { ...EMPTY_DISK, wasWhole: () => isWhole, isBlocked: () => false } as unknown as Trees;
+  const trees = { ...EMPTY_DISK, wasEverComplete: () => isWhole, isBlocked: () => false } as unknown as Trees;
   const [none, ended] = [() => [], () => 0];
   const verdicts = createVerdicts(ledger, trees, () => false, ended, none, ended);
   const reason = "already_uploading_different_version";
-  const about = { path: PATH, reason, latest: 9_000, doubt: false };
+  const about = { path: PATH, reason, latest: 9_000, mayBeCorrupt: false };
   return () => {
-    verdicts.said(saidOf("download_started", { site: SITE, ...about, image: "aa", time: 5 }));
-    verdicts.said(saidOf("upload_refused", { site: SITE, ...about, image: "bb", time: later }));
+    verdicts.said(saidOf("download_started", { server: SITE, ...about, image: "aa", time: 5 }));
+    verdicts.said(saidOf("upload_refused", { server: SITE, ...about, image: "bb", time: later }));
   };
 }
 

@@ -42,7 +42,7 @@ function pings(
   seed: string,
   change: (world: World) => void = () => {},
   counted = false,
-): { world: World; heard: Heard[] } {
+): { world: World; received: Heard[] } {
   const world = createWorld({ seed, counted });
   const heard: Heard[] = [];
   addToy(world, "n1", () => {
@@ -64,7 +64,7 @@ function pings(
   addToy(world, "n2", () => processOf(toy(() => [], heard)));
   change(world);
   for (const host of world.hosts()) host.start();
-  return { world, heard };
+  return { world, received: heard };
 }
 
 const numbers = (heard: readonly Heard[]) =>
@@ -78,7 +78,7 @@ const lossy = (world: World) =>
   });
 
 const run = (seed: string) => {
-  const { world, heard } = pings(seed, lossy);
+  const { world, received: heard } = pings(seed, lossy);
   world.runUntil(5 * SECOND);
   return { digest: world.digest(), heard: numbers(heard) };
 };
@@ -92,7 +92,7 @@ describe("determinism", () => {
   test("a run without hashing produces the same events, but has no digest", () => {
     const [hashed, counted] = [pings("7", lossy), pings("7", lossy, true)];
     for (const { world } of [hashed, counted]) world.runUntil(5 * SECOND);
-    expect(counted.heard).toEqual(hashed.heard);
+    expect(counted.received).toEqual(hashed.received);
     expect(counted.world.trace.steps()).toBe(hashed.world.trace.steps());
     expect(() => counted.world.digest()).toThrow("only counted");
   });
@@ -124,7 +124,7 @@ describe("determinism", () => {
 });
 
 const withNoise = (faulty: boolean) => {
-  const { world, heard } = pings("3", (made) => {
+  const { world, received: heard } = pings("3", (made) => {
     made.network.addRule("n1", "n2", { loss: { hits: 1, outOf: 4 } });
     const noise: Heard[] = [];
     addToy(made, "n3", () =>
@@ -149,7 +149,7 @@ const withNoise = (faulty: boolean) => {
 
 describe("datagrams", () => {
   test("without loss, every datagram arrives, although delayed and out of order", () => {
-    const { world, heard } = pings("1", ({ network }) =>
+    const { world, received: heard } = pings("1", ({ network }) =>
       network.addRule("*", "*", { delayMax: 45 * MILLISECOND }),
     );
     world.runUntil(2 * SECOND);
@@ -160,7 +160,7 @@ describe("datagrams", () => {
   });
 
   test("a loss rate of 1 in 10 drops about 10 % of datagrams", () => {
-    const { world, heard } = pings("1", ({ network }) =>
+    const { world, received: heard } = pings("1", ({ network }) =>
       network.addRule("n1", "*", { loss: { hits: 1, outOf: 10 } }),
     );
     world.runUntil(20 * SECOND);
@@ -169,7 +169,7 @@ describe("datagrams", () => {
   });
 
   test("a duplicated datagram can arrive seconds after the original", () => {
-    const { world, heard } = pings("1", ({ network }) =>
+    const { world, received: heard } = pings("1", ({ network }) =>
       network.addRule("*", "*", { dup: { hits: 1, outOf: 50 }, late: 60 * SECOND }),
     );
     world.runUntil(70 * SECOND);
@@ -239,7 +239,7 @@ describe("datagrams", () => {
 
 describe("network partitions", () => {
   test("a partition blocks only one direction, and ends when it is healed", () => {
-    const { world, heard } = pings("1", ({ network }) => network.cut([["n2", "n1"]]));
+    const { world, received: heard } = pings("1", ({ network }) => network.cut([["n2", "n1"]]));
     world.runUntil(SECOND);
     expect(numbers(heard).length).toBeGreaterThan(90);
     world.network.cut([["n1", "n2"]]);
@@ -252,7 +252,7 @@ describe("network partitions", () => {
   });
 
   test("datagrams sent while a host is down are lost, even after it restarts", () => {
-    const { world, heard } = pings("1");
+    const { world, received: heard } = pings("1");
     world.timeline.at(SECOND, () => world.host("n2")?.crash("weak"));
     world.timeline.at(2 * SECOND, () => world.host("n2")?.start());
     world.runUntil(3 * SECOND);
@@ -262,7 +262,7 @@ describe("network partitions", () => {
   });
 
   test("a paused host receives all queued datagrams when it resumes", () => {
-    const { world, heard } = pings("1");
+    const { world, received: heard } = pings("1");
     world.timeline.at(SECOND, () => world.host("n2")?.pause());
     world.timeline.at(2 * SECOND, () => world.host("n2")?.resume());
     world.runUntil(1_900 * MILLISECOND);

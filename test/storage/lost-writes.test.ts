@@ -35,10 +35,10 @@ const gardenOf = (files: number): Garden =>
   Object.fromEntries(Array.from({ length: files }, (_, at) => [`sub/file${at}`, `text ${at}`]));
 
 /** Returns a world with an upload that is complete except for its commit. */
-function arrived(files: number): { world: SimWorld; asked: Upload; commit: DiskRequest } {
+function arrived(files: number): { world: SimWorld; uploadSpec: Upload; commit: DiskRequest } {
   const world = simWorld("weak");
   const asked = { sealed: sealedOf(world, gardenOf(files)) };
-  return { world, asked, commit: upToCommit(world, asked) };
+  return { world, uploadSpec: asked, commit: upToCommit(world, asked) };
 }
 
 /** Cuts the power, runs startup recovery, and returns the tree at the image's path. */
@@ -51,7 +51,7 @@ function left(world: SimWorld): ReadonlyMap<string, string> {
 test.each(SIZES)(
   "fails the commit of %d files when another process consumed the write-back error",
   (files) => {
-    const { world, asked, commit } = arrived(files);
+    const { world, uploadSpec: asked, commit } = arrived(files);
     world.disk.loseWrites(true);
     expect(codeOf(run(world, commit))).toBe("io");
     upload(world, asked); // the retry writes the lost data again
@@ -62,7 +62,7 @@ test.each(SIZES)(
 test.each(SIZES)(
   "fails both commits of %d files when the first one consumes the write-back error",
   (files) => {
-    const { world, asked, commit } = arrived(files);
+    const { world, uploadSpec: asked, commit } = arrived(files);
     const place = placeAt(world, "/key/group/other" as VPath);
     const other = upToCommit(world, { ...asked, place, stage: "s2" });
     world.disk.loseWrites(false);
@@ -73,7 +73,7 @@ test.each(SIZES)(
 );
 
 test.each(SIZES)("rewrites a stage of %d files after the commit that saw the error was killed", (files) => {
-  const { world, asked, commit } = arrived(files);
+  const { world, uploadSpec: asked, commit } = arrived(files);
   world.disk.loseWrites(true);
   const discarding = new Error("killed");
   world.disk.setFaultHook((call) => {
@@ -119,14 +119,14 @@ function* copied(world: SimWorld, garden: Garden): StorageProgram<void> {
 test.each(SIZES)(
   "fails the commit of %d files when the page cache drops lost writes together with their error",
   (files) => {
-    const { world, asked, commit } = arrived(files);
+    const { world, uploadSpec: asked, commit } = arrived(files);
     let isDropped = false;
     world.disk.setFaultHook((call) => {
       // Lose the writes only at the first sync, so that every earlier check passes.
       if (!isDropped && call.call.startsWith("sync")) {
         isDropped = true;
         world.disk.loseWrites(true);
-        world.disk.dropMemory();
+        world.disk.dropCaches();
       }
       return null;
     });

@@ -31,11 +31,11 @@ function halfReplaced() {
   });
   expect(() => upload(killing, { sealed, stage: "s2", mode: "replace" })).toThrow(PowerCut);
   world.restart();
-  return { world, old: old.index.image, young: sealed.index.image };
+  return { world, oldImage: old.index.image, newImage: sealed.index.image };
 }
 
 test("changes nothing while the state file is unreadable, and finishes the commit on the next attempt", () => {
-  const { world, old, young } = halfReplaced();
+  const { world, oldImage: old, newImage: young } = halfReplaced();
   const names = () => [...world.tree(world.roots.images).keys()].filter((name) => !name.includes("/file"));
   const before = names();
   const first = run(failing(world, isCall("open_file", "app.state"), "too_many_open"), adoptRequest(world));

@@ -210,7 +210,7 @@ test("BL2 names an unreadable source directory and uploads nothing", async () =>
   const key = rig.path("key-of-nobody");
   copyFileSync(rig.keyFile, key);
   chownSync(key, NOBODY, NOBODY);
-  chmodSync(rig.folder, 0o755);
+  chmodSync(rig.directory, 0o755);
   const words = [
     "--reuid",
     String(NOBODY),

@@ -62,7 +62,7 @@ function keptBy(images: readonly Planted[], now: number): readonly string[] {
 
 function plantOn(server: number, path: string, signedAt: number, content: Tree): void {
   const own = rig.path(`server-${server}`);
-  plantImage({ db: `${own}/db`, folder: `${own}${path}`, path, content, signedAt, key });
+  plantImage({ db: `${own}/db`, directory: `${own}${path}`, path, content, signedAt, key });
 }
 
 /**

@@ -85,14 +85,14 @@ test("grep, git, python3, cp and sqlite3 work on a mounted directory", async () 
   expect(run("sqlite3", ["-readonly", join(work, "data.db"), "select sum(a) from t"])).toBe("3\n");
   run("cp", ["-r", work, rig.path("copied")]);
   expect(readTree(rig.path("copied"))).toEqual(readTree(source));
-  expect((await mounts.later("end", "work")).status).toBe(0);
+  expect((await mounts.control("end", "work")).status).toBe(0);
 
   await mounts.mount("work", "--write");
   writeFileSync(join(work, "more.txt"), "more\n");
   run("git", ["-c", "user.name=t", "-c", "user.email=t@example.org", "add", "-A"], work);
   run("git", ["-c", "user.name=t", "-c", "user.email=t@example.org", "commit", "-qm", "more"], work);
   run("sqlite3", [join(work, "data.db"), "insert into t values (4)"]);
-  expect((await mounts.later("end", "work")).status).toBe(0);
+  expect((await mounts.control("end", "work")).status).toBe(0);
   const served = join(rig.rootOf(2), "project");
   await expect
     .poll(() => run("sqlite3", ["-readonly", join(served, "data.db"), "select sum(a) from t"]))
@@ -153,7 +153,7 @@ test("make, cp -a, tar, rsync, npm and vim work on a writable mount, and git sta
   expect(readFileSync(join(first, "prog.c"), "utf8")).toBe("edited\n");
   git(first, "add", "-A");
   git(first, "commit", "-qm", "more");
-  expect((await mounts.later("end", "first")).status).toBe(0);
+  expect((await mounts.control("end", "first")).status).toBe(0);
 
   const served = async (): Promise<number> => {
     const each = await Promise.all(SERVERS.map((server) => rig.bytesOf(server, "served")));
@@ -163,7 +163,7 @@ test("make, cp -a, tar, rsync, npm and vim work on a writable mount, and git sta
   const before = await served();
   expect(git(mounts.at("second"), "status", "--porcelain")).toBe("");
   expect((await served()) - before, "bytes that git status has fetched").toBe(0);
-  expect((await mounts.later("end", "second")).status).toBe(0);
+  expect((await mounts.control("end", "second")).status).toBe(0);
 });
 
 test("lists a mounted directory of 100,000 files", async () => {
@@ -181,7 +181,7 @@ test("lists a mounted directory of 100,000 files", async () => {
   );
   expect(timed("again", () => run("ls", ["-lR", mounts.at("names")]).split("\n").length)).toBe(lines);
   expect(lines).toBeGreaterThan(100_000);
-  expect((await mounts.later("end", "names")).status).toBe(0);
+  expect((await mounts.control("end", "names")).status).toBe(0);
 }, 600_000);
 
 test(
@@ -247,7 +247,7 @@ test(
     await Promise.all([reader(), reader(), killer()]);
     process.stdout.write(`${reads} reads of ${Math.round(bytes / MIB)} MiB, each compared\n`);
     expect(readdirSync(mounts.at("part")).length).toBe(parts.length);
-    expect((await mounts.later("end", "part")).status).toBe(0);
+    expect((await mounts.control("end", "part")).status).toBe(0);
   },
   600_000 + MINUTES * 120_000,
 );

@@ -108,7 +108,7 @@ async function startServers(rig: Rig, mode: string, servers: readonly string[]):
 function anonymized(rig: Rig, text: string): string {
   return (
     text
-      .replaceAll(rig.folder, "DIR")
+      .replaceAll(rig.directory, "DIR")
       .replace(/DIR\/tmp\/[\w-]+/g, "TMP")
       // JSON keys may identify a server by either name or address.
       .replace(/"n(\d)":/g, (_, server) => `"${rig.addressOf(Number(server))}":`)
@@ -124,14 +124,14 @@ async function runScript({ mode, client, servers }: Setup): Promise<readonly Out
   try {
     if (servers === null) rig.newKey("ci");
     else await startServers(rig, mode, servers);
-    plant(rig.folder, { local: "local", "key.pub": rig.publicKey, "good/rates": "2", "refused/refuse": "1" });
-    plant(rig.folder, { "failing-1/fail": "1", "failing-2/fail": "22" });
+    plant(rig.directory, { local: "local", "key.pub": rig.publicKey, "good/rates": "2", "refused/refuse": "1" });
+    plant(rig.directory, { "failing-1/fail": "1", "failing-2/fail": "22" });
     const env = rig.environment({ CIRUELA_EDITOR: rig.script('echo edited > "$1"') });
     const run = (key: string, step: string): Promise<Ended> => {
       const path = /^sync| -d /.test(step) ? [] : ["-d", PATH];
       const words = [...step.split(" "), ...path, "-i", rig.path(key), rig.addressOf(1)];
       const all = [join(client, "cli/main.js"), "--port", String(rig.port), ...words];
-      return endOf(spawn(process.execPath, all, { cwd: rig.folder, env, stdio: ["ignore", "pipe", "pipe"] }));
+      return endOf(spawn(process.execPath, all, { cwd: rig.directory, env, stdio: ["ignore", "pipe", "pipe"] }));
     };
     const outcomes: Outcome[] = [];
     for (const [at, group] of SCRIPT.entries()) {

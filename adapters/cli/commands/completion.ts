@@ -31,7 +31,7 @@ export default command({
     [SYSEXIT.local]: "the command succeeded, but stdout could not be written",
   },
   parse: (_, [shell]) => accepted({ shell: shell as Shell }),
-  async run({ shell }, { voice, version, table }) {
+  async run({ shell }, { reporter: voice, version, loadHelpModel: table }) {
     voice.bytes(Buffer.from(completionOf(shell, await table(), version)));
     return SYSEXIT.ok;
   },

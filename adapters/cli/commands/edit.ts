@@ -84,10 +84,10 @@ function byEditor(command: FileCommand, voice: Voice, asks: boolean): Way {
   let isEditing = false; // A running editor may still save, so its file must be kept.
   return {
     mustExist: true,
-    asks,
-    kept: (place) => (isEditing || differs(copyAt(place), fetched) ? keptSentence(command, place) : null),
+    canPrompt: asks,
+    describeUnsavedEdits: (place) => (isEditing || differs(copyAt(place), fetched) ? keptSentence(command, place) : null),
     async prepare(place, before, now) {
-      const { name, folder, staged } = place;
+      const { name, directory: folder, staged } = place;
       const file = copyAt(place);
       const there = now.file?.bytes ?? new Uint8Array();
       const touched = before !== null && Buffer.compare(before.file?.bytes ?? new Uint8Array(), there) !== 0;
@@ -129,7 +129,7 @@ function byEditor(command: FileCommand, voice: Voice, asks: boolean): Way {
  * Returns the path of the copy that the editor opens. It has its own directory, so that backup and swap files are not
  * uploaded.
  */
-function copyAt({ folder, name }: Place): string {
+function copyAt({ directory: folder, name }: Place): string {
   return join(folder, "edited", basename(name));
 }
 

@@ -111,7 +111,7 @@ function originalOf({ first, key, timestamp }: ShownVersion): Signed | null {
  */
 function serversOf(
   { isPresent, shownBy, holders }: ShownVersion,
-  { servers, telling, silent }: Versions,
+  { servers, historyServerCount: telling, silent }: Versions,
 ): HistoryEntry["servers"] {
   return isPresent ? [shownBy, servers + silent.length] : [holders.length, telling + silent.length];
 }

@@ -97,8 +97,8 @@ export default command({
   async run(command, run) {
     const { wanted } = command;
     // A signal unmounts the directory and may still upload its changes, so the command determines the exit status.
-    run.manner.endsWellAtStop = true;
-    run.manner.tellsUploads = wanted.kind === "commit" || wanted.kind === "end";
+    run.behaviour.keepsStatusOnSignal = true;
+    run.behaviour.reportsUploads = wanted.kind === "commit" || wanted.kind === "end";
     if (wanted.kind === "begin") return (await import("../mount/begin.ts")).begin(command, wanted, run);
     if (wanted.kind === "list") return (await import("../mount/list.ts")).list(run);
     if (wanted.kind === "status") return (await import("../mount/list.ts")).status(wanted.directory, run);
@@ -141,5 +141,5 @@ function parse(values: Values<typeof OPTIONS>, words: readonly string[]) {
     return refused("see_help", "--write and --follow exclude each other: changes need a version that stays");
   const way = write ? "write" : follow ? "follow" : "pinned";
   const how = { cacheBytes, accessMs, isShared, isForeground, isCommitOnly };
-  return decided({ kind: "begin", path: path.value, directory: first, way, ...how }, clusters.value);
+  return decided({ kind: "begin", path: path.value, directory: first, mode: way, ...how }, clusters.value);
 }

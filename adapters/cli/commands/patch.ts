@@ -212,11 +212,11 @@ async function patch(command: PatchCommand, voice: Voice, keys: readonly Signing
         oldImage: index.image,
       };
       const ended = await replaceVersion(atServers(command, entryPoints), source, keys, {
-        voice,
-        left,
+        reporter: voice,
+        redosLeft: left,
         arriving: origin.arriving?.image ?? null,
-        change: { before: index, base: edited.value.base, folder, trust: trust.value },
-        shown: (report) => ofPatch(report, path, expanded),
+        change: { before: index, base: edited.value.base, directory: folder, trust: trust.value },
+        rewriteReport: (report) => ofPatch(report, path, expanded),
       });
       if (!("by" in ended)) return ended.status;
       const message = supersededSentence(path, displayId(voice, ended.by));

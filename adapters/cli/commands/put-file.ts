@@ -59,10 +59,10 @@ export default command({
     if (wrong !== null) return voice.fail("source", wrong, EXIT_OF.source);
     return changeFile(command, voice, keys, {
       mustExist: false,
-      asks: false,
+      canPrompt: false,
       // Copy the source only on the first attempt, because it may be a pipe that cannot be read again.
       prepare: async ({ staged }, before) => (before === null ? take(local, staged, voice) : null),
-      shown: (report) => ofFile(report, local),
+      rewriteReport: (report) => ofFile(report, local),
     });
   }),
 });

@@ -124,7 +124,7 @@ async function stop(
   if (stopped !== null) {
     const sentence = `${printable(path)}: ${stopped.image} is already cancelled; keeping ${newest.image}`;
     const target = found.versions.find(({ image }) => image === newest.image) ?? { ...newest, ...NO_SIGNER };
-    const plan: Plan = { sentence, operation: { kind: "stop", path, target, from: stopped.image } };
+    const plan: Plan = { message: sentence, operation: { kind: "stop", path, target, from: stopped.image } };
     if (dryRun) return tellDryRun(voice, plan, { path, image: newest.image, old_image: stopped.image });
     announce(voice, plan);
     return signAgain(command, newest.image, { signedAt: newest.timestamp }, voice, keys);
@@ -137,7 +137,7 @@ async function stop(
       `${printable(path)}: there is no version to return to, because ${displayId(voice, newest.image)} is the first one or no server kept the previous one; deploy a corrected version instead`,
     );
   const sentence = `${printable(path)}: cancelling ${newest.image} and keeping ${before.image}, ${signedSentence(before)}`;
-  const plan: Plan = { sentence, operation: { kind: "stop", path, target: before, from: newest.image } };
+  const plan: Plan = { message: sentence, operation: { kind: "stop", path, target: before, from: newest.image } };
   if (dryRun) return tellDryRun(voice, plan, { path, image: before.image, old_image: newest.image });
   announce(voice, plan);
   return signAgain(command, before.image, { signedAt: wayBackFrom(newest) }, voice, keys);
@@ -178,7 +178,7 @@ async function retry(
   const present = found.versions.find(({ isPresent }) => isPresent) ?? null;
   const where = target === present && found.behind.length > 0 ? `, for ${namesOf(found.behind)}` : "";
   const sentence = `${printable(path)}: retrying ${target.image}, ${signedSentence(target)}${where}`;
-  const plan: Plan = { sentence, operation: { kind: "redeploy", path, target } };
+  const plan: Plan = { message: sentence, operation: { kind: "redeploy", path, target } };
   if (dryRun)
     return tellDryRun(voice, plan, {
       path,

@@ -143,8 +143,8 @@ async function rollback(
   const operation: Operation = isSame
     ? { kind: "redeploy", path, target }
     : { kind: "rollback", path, target, from: newest.image, isReversible };
-  if (dryRun) return tellDifference(command, newest, from ?? null, target, { sentence, operation }, voice);
-  announce(voice, { sentence, operation });
+  if (dryRun) return tellDifference(command, newest, from ?? null, target, { message: sentence, operation }, voice);
+  announce(voice, { message: sentence, operation });
   if (isStop) return signAgain(command, target.image, { signedAt: wayBackFrom(newest) }, voice, keys);
   // The target is already being deployed. Reuse its timestamp, so that we only wait for it and any version it cancels
   // stays cancelled.

@@ -78,7 +78,7 @@ export default command({
   async run(command, run) {
     if (!command.dryRun) return signing(sync)(command, run);
     const { dryRun } = await import("../steps/dry-run.ts");
-    return (await openToUpload(command, run, null)) ?? dryRun(command, run.voice);
+    return (await openToUpload(command, run, null)) ?? dryRun(command, run.reporter);
   },
 });
 

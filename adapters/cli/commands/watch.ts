@@ -34,9 +34,9 @@ const PLACEHOLDER = "{}";
 const [STDOUT, STDERR] = [1, 2];
 
 type Arrived = {
-  readonly place: string;
+  readonly location: string;
   readonly line: string;
-  readonly members: Members<"version">;
+  readonly fields: Members<"version">;
   readonly environment: Readonly<Record<string, string>>;
 };
 /** Handles a new version. Resolves to an exit status if the client must exit, or to null to keep watching. */
@@ -79,8 +79,8 @@ export default command({
   },
   parse,
   run(command, run) {
-    run.manner.isEndless = true;
-    return withAccess(command, run, true, () => watch(command, run.voice, run.stop));
+    run.behaviour.stopsOnClosedStdout = true;
+    return withAccess(command, run, true, () => watch(command, run.reporter, run.stop));
   },
 });
 
@@ -115,7 +115,7 @@ function watch(command: WatchCommand, voice: Voice, stop: AbortSignal): Promise<
   const deal: Deal = (arrived) => {
     const mayEnd = isFirst;
     isFirst = false;
-    return dealWith(arrived, command, { voice, stop, mayEnd });
+    return dealWith(arrived, command, { reporter: voice, stop, isFatalOnError: mayEnd });
   };
   return watched.kind === "directory"
     ? watchDirectory(resolve(watched.directory), command, deal, voice, stop)
@@ -123,9 +123,9 @@ function watch(command: WatchCommand, voice: Voice, stop: AbortSignal): Promise<
 }
 
 async function dealWith(
-  { place, line, members, environment }: Arrived,
+  { location: place, line, fields: members, environment }: Arrived,
   { run, json }: WatchCommand,
-  { voice, stop, mayEnd }: { readonly voice: Voice; readonly stop: AbortSignal; readonly mayEnd: boolean },
+  { reporter: voice, stop, isFatalOnError: mayEnd }: { readonly reporter: Voice; readonly stop: AbortSignal; readonly isFatalOnError: boolean },
 ): Promise<number | null> {
   if (run.length === 0) {
     voice.data(line, jsonObject("version", members));
@@ -170,9 +170,9 @@ function watchDirectory(
       if (isStart && onlyNew) return;
       const modified = modifiedAt(version).toISOString();
       dealing = deal({
-        place: directory,
+        location: directory,
         line: `${printable(directory)}  modified ${modified}`,
-        members: { directory, modified },
+        fields: { directory, modified },
         environment: { CIRUELA_DIR: directory },
       });
       const status = await dealing;
@@ -226,10 +226,10 @@ async function watchPath(
   stop: AbortSignal,
 ): Promise<number> {
   const waitsUntil = performance.now() + ANSWER_MS;
-  const { ask, answerMs, wasLate, directoryOf } = createVersionQuestion(path, {
+  const { poll: ask, lastResponseMs: answerMs, didTimeOut: wasLate, directoryOf } = createVersionQuestion(path, {
     port,
     entryPoints,
-    withOthers: true,
+    allowsFallback: true,
   });
   const stopped = new Promise<void>((done) => stop.addEventListener("abort", () => done(), { once: true }));
   let told: There | null = null;
@@ -266,9 +266,9 @@ function arrivedAt(
 ): Arrived {
   const signed = signedMs === 0 ? null : new Date(signedMs).toISOString();
   return {
-    place: path,
+    location: path,
     line: `${path}  ${image}  ${signed === null ? "not signed" : `signed ${signed}`}`,
-    members: { path, image, old_image: old, signed, ...(directory === null ? {} : { directory }) },
+    fields: { path, image, old_image: old, signed, ...(directory === null ? {} : { directory }) },
     environment: {
       CIRUELA_PATH: path,
       CIRUELA_IMAGE: image,

@@ -24,15 +24,15 @@ export async function noteArrival(
   base: ImageId,
   gone: AbortSignal,
 ): Promise<void> {
-  if (!sent.isOpen(base)) return;
-  const { ask } = createVersionQuestion(path, options);
+  if (!sent.hasAttempts(base)) return;
+  const { poll: ask } = createVersionQuestion(path, options);
   for (const until = performance.now() + WATCH_MS; performance.now() < until; ) {
-    if (gone.aborted || !sent.isOpen(base)) return;
+    if (gone.aborted || !sent.hasAttempts(base)) return;
     const answer = await ask().catch(() => SILENT); // Ignore key errors here, because the next commit reports them.
     if (answer.kind === "version" && sent.has(base, answer.version.image)) {
       const { image } = answer.version;
       const all = await survey(path, { ...options, deadlineMs: WATCH_MS }).catch(() => []);
-      if (isOnHalf(all, image)) return sent.arrived(base, image);
+      if (isOnHalf(all, image)) return sent.markArrived(base, image);
     }
     await setTimeout(ASK_MS, undefined, { signal: gone }).catch(() => {});
   }

@@ -35,16 +35,16 @@ const LOCK_MS = 10_000;
 const LOCK_AGAIN_MS = 100;
 
 export async function begin(command: MountCommand, wanted: Begin, run: Run): Promise<number> {
-  const { voice } = run;
+  const { reporter: voice } = run;
   if (isBegunElsewhere(command)) {
-    run.manner.hasResult = false;
+    run.behaviour.printsResult = false;
     const ran = await runInBackground();
     if (ran.ok) return ran.value;
     return voice.fail("no_mount", `the background mount process ${ran.detail}`, SYSEXIT.local);
   }
   const place = placeFor(wanted.directory, voice);
   if (typeof place === "number") return place;
-  const { folder } = place;
+  const { stateDirectory: folder } = place;
   const why = await lock(place).catch((error: unknown) => failState(voice, folder, error));
   if (typeof why === "number") return why;
   if (why !== null) return voice.fail("mounted", `${quoted(wanted.directory)} ${why}`, SYSEXIT.local);
@@ -54,10 +54,10 @@ export async function begin(command: MountCommand, wanted: Begin, run: Run): Pro
 }
 
 async function openFirst(command: MountCommand, wanted: Begin, place: Place, run: Run): Promise<number> {
-  const { voice } = run;
-  const kept = await changesIn(place.folder);
-  const isWritable = wanted.way === "write";
-  if (kept === "damaged") return failDamaged(voice, wanted.directory, place.folder);
+  const { reporter: voice } = run;
+  const kept = await changesIn(place.stateDirectory);
+  const isWritable = wanted.mode === "write";
+  if (kept === "damaged") return failDamaged(voice, wanted.directory, place.stateDirectory);
   if (kept !== null && (!isWritable || kept.record.path !== wanted.path))
     return voice.fail("changes_kept", keptSentence(wanted, kept.record), SYSEXIT.local);
   const keys = isWritable ? await keysFor(command, run) : await openToRead(command, run, null);
@@ -65,7 +65,7 @@ async function openFirst(command: MountCommand, wanted: Begin, place: Place, run
   const trust = await trustOf(command, wanted.path, keys ?? undefined);
   if (!trust.ok) return voice.fail("keys", trust.detail, SYSEXIT.config);
   const versions = versionsOf(command, wanted.path, trust.value, wanted);
-  const first = await (kept === null ? versions.newest() : versions.known(kept.record.image, kept.text));
+  const first = await (kept === null ? versions.newest() : versions.byImageId(kept.record.image, kept.text));
   if (!first.ok) return failed(voice, wanted.path, first);
   // A version that is opened by image ID comes without signatures, so take them from the saved mount record.
   const signed =
@@ -73,19 +73,19 @@ async function openFirst(command: MountCommand, wanted: Begin, place: Place, run
       ? signedOf(first.value, command)
       : { signedMs: kept.record.signedMs, unproved: kept.record.unproved };
   const record = { path: wanted.path, image: first.value.index.image, ...signed };
-  const refusal = isWritable ? await refusalOfMounted(command, record, trust.value, run.voice) : null;
+  const refusal = isWritable ? await refusalOfMounted(command, record, trust.value, run.reporter) : null;
   if (refusal !== null) {
     first.value.close();
     return voice.fail("not_signed", refusal, SYSEXIT.data);
   }
   const others = kept?.record.others ?? (await serversBeside(first.value.origin));
   const more = withOthers(command, others);
-  const reaching = { versions: versionsOf(more, wanted.path, trust.value, wanted), uploading: more };
-  return show(first.value, signed, { command, others, wanted, run, place, ...reaching });
+  const reaching = { versions: versionsOf(more, wanted.path, trust.value, wanted), uploadCommand: more };
+  return show(first.value, signed, { command, others, wanted, context: run, location: place, ...reaching });
 }
 
 /** Acquires the lock on the mount's state directory. Returns null on success, or else the reason for the failure. */
-async function lock({ directory, folder }: Place): Promise<string | null> {
+async function lock({ directory, stateDirectory: folder }: Place): Promise<string | null> {
   const until = performance.now() + LOCK_MS;
   while (!folder.lock()) {
     if (await isMounted(folder))

@@ -16,7 +16,7 @@ export type MountWanted =
       readonly kind: "begin";
       readonly path: VPath;
       readonly directory: string;
-      readonly way: "pinned" | "follow" | "write";
+      readonly mode: "pinned" | "follow" | "write";
       readonly cacheBytes: number;
       /** Timeout for a single file access. */
       readonly accessMs: number;

@@ -17,21 +17,21 @@ import { settleTree } from "./versions.ts";
 export async function endOf(
   tree: Tree,
   version: Version,
-  { uploading, wanted, run, place, versions }: Shown,
+  { uploadCommand: uploading, wanted, context: run, location: place, versions }: Shown,
   isStopped: () => boolean,
   noteOf: (version: Version) => () => void,
 ): Promise<number> {
-  const { folder } = place;
-  if (!tree.isChanged && !folder.sent.isOpen(version.index.image)) {
-    versions.times.keep(version, tree.times);
+  const { stateDirectory: folder } = place;
+  if (!tree.isChanged && !folder.uploadLog.hasAttempts(version.index.image)) {
+    versions.times.store(version, tree.times);
     tree.discard(); // Drop any timestamps that were set locally.
     return SYSEXIT.ok;
   }
   const { isCommitOnly, isForeground, path } = wanted;
   const keep = (why: KeptWhy, status: number): number => {
-    folder.keepWhy(why);
+    folder.writeKeepReason(why);
     const todo = "deploy them with `ciruela mount commit`, or discard them with `ciruela mount discard`";
-    run.voice.note(`the changes in ${quoted(place.directory)} are kept on this machine: ${todo}`);
+    run.reporter.note(`the changes in ${quoted(place.directory)} are kept on this machine: ${todo}`);
     return status;
   };
   if (isCommitOnly) return keep(COMMIT_ONLY, SYSEXIT.ok);
@@ -41,15 +41,15 @@ export async function endOf(
   if (typeof keys === "number") return keep(NO_KEYS, keys);
   let why: KeptWhy = { reason: "unreachable", message: WHY_WORDS.unreachable };
   const voice = withFail({
-    ...run.voice,
-    trouble(reason, message, more) {
+    ...run.reporter,
+    error(reason, message, more) {
       why = { reason, message };
-      run.voice.trouble(reason, message, more);
+      run.reporter.error(reason, message, more);
     },
     report(report) {
       if (report.type === "finished" && !report.ok)
         why = { reason: report.why, message: WHY_WORDS[report.why] };
-      run.voice.report(report);
+      run.reporter.report(report);
     },
   });
   const command = { ...uploading, path };

@@ -15,9 +15,9 @@ export type Following = {
   readonly command: MountCommand;
   readonly path: VPath;
   readonly newest: () => Promise<Result<Version, ReadingCode>>;
-  readonly voice: Voice;
+  readonly reporter: Voice;
   /** Switches the mount to the given version. */
-  readonly next: (version: Version) => Promise<void>;
+  readonly switchTo: (version: Version) => Promise<void>;
   readonly gone: Promise<void>;
 };
 
@@ -29,9 +29,9 @@ export type Follower = {
 const ASK_MS = 1_000;
 const REST_FACTOR = 20; // The delay between polls is at least this multiple of the time that the last poll took.
 
-export function follow(first: Version, { command, path, newest, voice, next, gone }: Following): Follower {
+export function follow(first: Version, { command, path, newest, reporter: voice, switchTo: next, gone }: Following): Follower {
   const { port, clusters } = command;
-  const { ask } = createVersionQuestion(path, { port, entryPoints: clusters[0]?.entryPoints ?? [] });
+  const { poll: ask } = createVersionQuestion(path, { port, entryPoints: clusters[0]?.entryPoints ?? [] });
   const ended = new AbortController();
   void gone.then(() => ended.abort());
   let shown = first.index.image;

@@ -60,9 +60,9 @@ async function attempt(
   run: Run,
   wasThere: boolean,
 ): Promise<number | typeof ENDED> {
-  const place = placeFor(written, run.voice);
+  const place = placeFor(written, run.reporter);
   if (typeof place === "number") return place;
-  const { directory, folder } = place;
+  const { directory, stateDirectory: folder } = place;
   const talk = await talkTo(folder.path);
   try {
     const waited = talk === null ? await waitForUpload(folder, written, run) : "no";
@@ -73,16 +73,16 @@ async function attempt(
     if (left === "damaged")
       return kind === "discard"
         ? await discard(folder, talk, written, run)
-        : failDamaged(run.voice, written, folder);
+        : failDamaged(run.reporter, written, folder);
     const found = folder.read();
     if (found === null || (talk === null && left === null)) {
       if ((hasWaited && kind !== "discard") || (isDead && kind === "end")) return SYSEXIT.ok;
-      if (hasWaited && kind === "discard") run.voice.note(`warning: ${UPLOADED_BY_END}`);
-      return failNotMounted(run.voice, written);
+      if (hasWaited && kind === "discard") run.reporter.note(`warning: ${UPLOADED_BY_END}`);
+      return failNotMounted(run.reporter, written);
     }
     const { isWritable, isCommitOnly = false } = found.record;
     if (kind !== "end" && !isWritable)
-      return run.voice.fail(
+      return run.reporter.fail(
         "usage",
         `${quoted(written)} is mounted read-only, so it has no changes`,
         SYSEXIT.usage,
@@ -91,32 +91,32 @@ async function attempt(
     const isKept = kind === "end" && isCommitOnly;
     const upload = (by: Talk | null): Promise<number | typeof ENDED> => {
       const leave = by === null ? null : folder.joinLock();
-      const own = { directory: written, folder };
-      const turn = { talk: by, waits: kind === "end", isJoined: leave !== null };
+      const own = { directory: written, stateDirectory: folder };
+      const turn = { control: by, waitsIfBusy: kind === "end", sharesLock: leave !== null };
       return commit(recalled(command, found.record), own, turn, run).finally(leave);
     };
     const status = isWritable && !isKept ? await upload(talk) : SYSEXIT.ok;
     if (kind === "end" && typeof status === "number" && status !== SYSEXIT.ok && (await isMounted(folder)))
-      run.voice.note(
+      run.reporter.note(
         `${quoted(written)} is still mounted: run \`umount\` to retry the upload and keep the changes locally if it fails, or \`ciruela mount discard\` to discard them`,
       );
     const kept = `the changes in ${quoted(written)} are kept on this machine: deploy them with \`ciruela mount commit\``;
-    if (isKept && talk === null) run.voice.note(kept);
+    if (isKept && talk === null) run.reporter.note(kept);
     if (kind === "commit" || status !== SYSEXIT.ok || talk === null) return status;
     const { trouble } = await askAfterOthers(talk, { ask: "end" });
     if (trouble !== null && trouble !== ENDED)
-      return run.voice.fail("no_mount", `${quoted(directory)}: ${trouble}`, SYSEXIT.local);
+      return run.reporter.fail("no_mount", `${quoted(directory)}: ${trouble}`, SYSEXIT.local);
     await talk.closed;
     if (!isWritable) return status;
     // The mount process uploads any changes made since our commit. It has no terminal to report a failure, so wait and
     // check here.
     if ((await waitForUpload(folder, written, run)) === "mounted") {
-      run.voice.note(`${quoted(written)} was mounted again in the meantime`);
+      run.reporter.note(`${quoted(written)} was mounted again in the meantime`);
       return status;
     }
     if ((await changesIn(folder)) === null) return status;
     if (!isKept) return await upload(null);
-    run.voice.note(kept);
+    run.reporter.note(kept);
     return status;
   } finally {
     talk?.close();
@@ -130,7 +130,7 @@ async function attempt(
 async function waitForUpload(
   folder: MountFolder,
   written: string,
-  { voice }: Run,
+  { reporter: voice }: Run,
 ): Promise<"yes" | "no" | "mounted"> {
   const begun = performance.now();
   let isTold = false;
@@ -154,39 +154,39 @@ async function discard(
   run: Run,
 ): Promise<number | typeof ENDED> {
   const image = folder.read()?.record.image;
-  const wasSent = image !== undefined && folder.sent.isOpen(image);
+  const wasSent = image !== undefined && folder.uploadLog.hasAttempts(image);
   if (talk === null) folder.remove();
-  const { trouble, note } = talk === null ? DONE : await talk.ask({ ask: "discard" });
+  const { trouble, note } = talk === null ? DONE : await talk.request({ ask: "discard" });
   if (trouble === ENDED) return ENDED;
   if (trouble !== null)
-    return run.voice.fail(
+    return run.reporter.fail(
       "no_mount",
       `${quoted(written)}: ${trouble}`,
       trouble === BUSY ? SYSEXIT.again : SYSEXIT.local,
     );
-  run.voice.note(`the changes in ${quoted(written)} were discarded`);
-  if (wasSent) run.voice.note(`warning: ${SENT_BEFORE}`);
-  if (note !== undefined) run.voice.note(`note: ${quoted(written)} shows ${note}`);
+  run.reporter.note(`the changes in ${quoted(written)} were discarded`);
+  if (wasSent) run.reporter.note(`warning: ${SENT_BEFORE}`);
+  if (note !== undefined) run.reporter.note(`note: ${quoted(written)} shows ${note}`);
   return SYSEXIT.ok;
 }
 
 type Turn = {
-  readonly talk: Talk | null;
+  readonly control: Talk | null;
   /** If true, wait for another command that is uploading the changes, instead of failing. */
-  readonly waits: boolean;
+  readonly waitsIfBusy: boolean;
   /** True if this command shares the state directory's lock with the mount process. */
-  readonly isJoined: boolean;
+  readonly sharesLock: boolean;
 };
 
 async function commit(
   command: MountCommand,
   place: Place,
-  { talk, waits, isJoined }: Turn,
+  { control: talk, waitsIfBusy: waits, sharesLock: isJoined }: Turn,
   run: Run,
 ): Promise<number | typeof ENDED> {
-  const { folder, directory } = place;
+  const { stateDirectory: folder, directory } = place;
   const unchanged = (): number => {
-    run.voice.note(`${quoted(directory)} has no changes: nothing was uploaded`);
+    run.reporter.note(`${quoted(directory)} has no changes: nothing was uploaded`);
     return SYSEXIT.ok;
   };
   const first = await changesIn(folder);
@@ -199,26 +199,26 @@ async function commit(
     command.allowEmpty || (first !== "damaged" && (await agreesToLoss(first, directory, command)));
   const hold = { ask: "hold" } as const;
   const { trouble: busy } =
-    talk === null ? DONE : await (waits ? askAfterOthers(talk, hold) : talk.ask(hold));
+    talk === null ? DONE : await (waits ? askAfterOthers(talk, hold) : talk.request(hold));
   if (busy === ENDED) return ENDED;
-  if (busy !== null) return run.voice.fail("no_mount", `${quoted(directory)}: ${busy}`, SYSEXIT.again);
+  if (busy !== null) return run.reporter.fail("no_mount", `${quoted(directory)}: ${busy}`, SYSEXIT.again);
   const kept = await changesIn(folder);
   if (kept === null) return unchanged();
-  if (kept === "damaged") return failDamaged(run.voice, directory, folder);
+  if (kept === "damaged") return failDamaged(run.reporter, directory, folder);
   takeRoom(folder.path);
   const { record, text, index } = kept;
   const { cacheBytes = 0 } = record;
   const versions = versionsOf(command, record.path, NO_TRUST, { accessMs: ACCESS_MS, cacheBytes });
   // Open the base version, which supplies the rest of any block that was only partly overwritten.
-  const opened = await versions.known(index.image, text);
-  if (!opened.ok) return failed(run.voice, record.path, opened);
+  const opened = await versions.byImageId(index.image, text);
+  if (!opened.ok) return failed(run.reporter, record.path, opened);
   const version = opened.value;
   const uploading = { ...command, path: record.path, allowEmpty };
   const { status, image } = await leaveAfter(
-    () => uploadChanges(uploading, version, run.voice, place, keys, kept.draft),
+    () => uploadChanges(uploading, version, run.reporter, place, keys, kept.draft),
     (exited) => {
       const todo = "run `ciruela mount commit` again to resume";
-      if (exited) run.voice.note(`${keptSentence(place, record.path)}; ${todo}`);
+      if (exited) run.reporter.note(`${keptSentence(place, record.path)}; ${todo}`);
     },
   );
   if (status !== SYSEXIT.ok || talk === null) {
@@ -226,13 +226,13 @@ async function commit(
     version.close();
     return status;
   }
-  const { trouble } = await talk.ask({ ask: "settle", image: image ?? index.image });
+  const { trouble } = await talk.request({ ask: "settle", image: image ?? index.image });
   // The mount process was killed. Unless it had already switched to the new version, nothing was written since we
   // blocked writes, so clean up here.
   if (trouble === ENDED && isJoined && image !== null && folder.read()?.record.image !== image)
     await settleLeft(kept, version, image, folder, versions);
   else if (trouble !== null && trouble !== ENDED)
-    run.voice.note(`warning: ${quoted(directory)} still shows the previous version: ${trouble}`);
+    run.reporter.note(`warning: ${quoted(directory)} still shows the previous version: ${trouble}`);
   version.close();
   return status;
 }
@@ -240,7 +240,7 @@ async function commit(
 /** Sends a request to the mount process, retrying while another command is uploading the changes. */
 async function askAfterOthers(talk: Talk, demand: Demand): Promise<Reply> {
   for (;;) {
-    const reply = await talk.ask(demand);
+    const reply = await talk.request(demand);
     if (reply.trouble !== BUSY) return reply;
     await setTimeout(LOCK_AGAIN_MS);
   }
@@ -273,7 +273,7 @@ async function settleLeft(
 ): Promise<void> {
   try {
     if (image !== null) {
-      const tree = createTree({ version, times: await versions.times.of(version), changes: folder.changes });
+      const tree = createTree({ version, times: await versions.times.timesOf(version), changes: folder.changes });
       await settleTree(tree, index.image, image, folder, versions, () => () => undefined);
       tree.close();
     }

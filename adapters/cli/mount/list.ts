@@ -13,7 +13,7 @@ import { tellDifferences } from "../steps/changes.ts";
 import { failNotMounted, isMounted, placeFor } from "./run.ts";
 import { changesIn, failDamaged, type Kept } from "./upload.ts";
 
-export async function list({ voice }: Run): Promise<number> {
+export async function list({ reporter: voice }: Run): Promise<number> {
   for (const folder of allFolders()) {
     const found = folder.read();
     const changes = await changesIn(folder);
@@ -24,7 +24,7 @@ export async function list({ voice }: Run): Promise<number> {
     const isChanged = changes !== null;
     if (!mounted && !isChanged) continue; // Skip stale state left by a killed mount process.
     const { directory, path, image, signedMs, isWritable } = found.record;
-    const why = isChanged ? folder.whyKept() : null;
+    const why = isChanged ? folder.readKeepReason() : null;
     const gone = (): string => (folder.isLocked() ? "unmounted, uploading" : "not mounted");
     const words = [mounted ? (isWritable ? "writable" : "read-only") : gone()];
     if (isChanged) words.push(`uncommitted changes${why === null ? "" : ` (${why.message})`}`);
@@ -47,17 +47,17 @@ export async function list({ voice }: Run): Promise<number> {
 }
 
 /** Prints the local changes relative to the mounted version, without contacting any server. */
-export async function status(written: string, { voice }: Run): Promise<number> {
+export async function status(written: string, { reporter: voice }: Run): Promise<number> {
   const place = placeFor(written, voice);
   if (typeof place === "number") return place;
-  const { folder } = place;
+  const { stateDirectory: folder } = place;
   const found = folder.read();
   const kept = await changesIn(folder);
   if (kept === "damaged") return failDamaged(voice, written, folder);
   if (found === null || (kept === null && !(await isMounted(folder)))) return failNotMounted(voice, written);
-  const why = folder.whyKept();
+  const why = folder.readKeepReason();
   if (kept !== null && why !== null) voice.note(`not uploaded: ${why.message}`);
-  if (kept !== null && folder.sent.isOpen(kept.index.image))
+  if (kept !== null && folder.uploadLog.hasAttempts(kept.index.image))
     voice.note(
       "an upload is still in progress or was interrupted: the next commit will check whether the servers received it",
     );
@@ -69,7 +69,7 @@ export async function status(written: string, { voice }: Run): Promise<number> {
 
 async function differencesOf({ index, draft }: Kept, changes: string): Promise<readonly Difference[]> {
   const version = { index, read: neverRead };
-  const { tree } = await changedTree(version, draft, { changes, completed: null, tell: () => {} });
+  const { tree } = await changedTree(version, draft, { changes, completed: null, onProgress: () => {} });
   return differencesBetween(index, tree);
 }
 

@@ -27,8 +27,8 @@ let gathered: ReturnType<typeof signingKeys> | null = null;
  * failure.
  */
 export async function keysFor(command: MountCommand, run: Run): Promise<readonly SigningKey[] | number> {
-  const { keys, problems } = await (gathered ??= signingKeys(command, run.voice));
-  if (problems.length > 0) return run.voice.fail("keys", problems.join("; "), SYSEXIT.config);
+  const { keys, problems } = await (gathered ??= signingKeys(command, run.reporter));
+  if (problems.length > 0) return run.reporter.fail("keys", problems.join("; "), SYSEXIT.config);
   return (await openToRead(command, run, keys)) ?? keys;
 }
 
@@ -40,7 +40,7 @@ export function isBegunElsewhere({ wanted }: MountCommand): boolean {
 }
 
 /** A mount point, and the directory that stores the mount's record and local changes. */
-export type Place = { readonly directory: string; readonly folder: MountFolder };
+export type Place = { readonly directory: string; readonly stateDirectory: MountFolder };
 
 export type Begin = Extract<MountWanted, { kind: "begin" }>;
 
@@ -50,10 +50,10 @@ export type Shown = {
   /** Fallback servers of the same cluster, which the user did not specify. */
   readonly others: readonly string[];
   /** The mount command with the fallback servers added to its hosts. */
-  readonly uploading: MountCommand;
+  readonly uploadCommand: MountCommand;
   readonly wanted: Begin;
-  readonly run: Run;
-  readonly place: Place;
+  readonly context: Run;
+  readonly location: Place;
   readonly versions: Versions;
 };
 
@@ -68,7 +68,7 @@ export function placeFor(written: string, voice: Voice): Place | number {
     return voice.fail("destination", `${quoted(written)}: ${todo}`, SYSEXIT.usage);
   }
   const folder = folderOf(directory);
-  if (folder !== null) return { directory, folder };
+  if (folder !== null) return { directory, stateDirectory: folder };
   const advice = "set HOME or XDG_STATE_HOME to an absolute path";
   return voice.fail(
     "local_disk",

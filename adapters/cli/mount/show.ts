@@ -25,10 +25,10 @@ import { type Signed, signedOf } from "./signer.ts";
 import { newestSoon, settleTree } from "./versions.ts";
 
 export async function show(first: Version, signed: Signed, shown: Shown): Promise<number> {
-  const { command, others, uploading, wanted, run, place, versions } = shown;
-  const { voice, stop } = run;
-  const { directory, folder } = place;
-  const { path, way, accessMs, isShared } = wanted;
+  const { command, others, uploadCommand: uploading, wanted, context: run, location: place, versions } = shown;
+  const { reporter: voice, stop } = run;
+  const { directory, stateDirectory: folder } = place;
+  const { path, mode: way, accessMs, isShared } = wanted;
   const isWritable = way === "write";
   let version = first;
   const noteWith = ({ index, text }: Version, signing: Signed): (() => void) => {
@@ -37,7 +37,7 @@ export async function show(first: Version, signed: Signed, shown: Shown): Promis
   };
   const noteOf = (next: Version): (() => void) => noteWith(next, signedOf(next, command));
   const noteOwn = (next: Version): (() => void) => noteWith(next, { signedMs: next.origin.timestamp });
-  const times = await versions.times.of(version);
+  const times = await versions.times.timesOf(version);
   let room: Room | null = null;
   let tree: Tree;
   try {
@@ -50,7 +50,7 @@ export async function show(first: Version, signed: Signed, shown: Shown): Promis
   }
   const renewRoom = (): void => {
     try {
-      room?.renew(version.text.length);
+      room?.reset(version.text.length);
     } catch {
       // The disk is full, so the reserved space cannot be restored. Writes will succeed again once space is freed.
     }
@@ -62,7 +62,7 @@ export async function show(first: Version, signed: Signed, shown: Shown): Promis
   };
   const discard = async (isAwaited: () => boolean): Promise<Discarded | null> => {
     const found = await newestSoon(versions);
-    const next = found.ok ? { ...found, times: await versions.times.of(found.value) } : found;
+    const next = found.ok ? { ...found, times: await versions.times.timesOf(found.value) } : found;
     // The discard command was interrupted, for example by Ctrl-C, so the user still expects the changes to exist.
     if (!isAwaited()) {
       if (next.ok) next.value.close();
@@ -71,7 +71,7 @@ export async function show(first: Version, signed: Signed, shown: Shown): Promis
     takeRoom(folder.path); // Free the reserved space first, because a full disk is a likely reason to discard changes.
     if (!next.ok) {
       const outdated = tree.discard();
-      folder.sent.clear();
+      folder.uploadLog.clear();
       const [why] = READING_REASONS[next.code];
       return {
         outdated,
@@ -82,14 +82,14 @@ export async function show(first: Version, signed: Signed, shown: Shown): Promis
     version = next.value;
     const outdated = tree.discard({ version, times: next.times });
     note();
-    folder.sent.clear();
+    folder.uploadLog.clear();
     return { outdated };
   };
   const ended = new AbortController();
   const watchSent = (): void => {
     const { image } = version.index;
     const asking = { port: command.port, entryPoints: command.clusters[0]?.entryPoints ?? [] };
-    noteArrival(path, asking, folder.sent, image, ended.signal).catch((error: unknown) => {
+    noteArrival(path, asking, folder.uploadLog, image, ended.signal).catch((error: unknown) => {
       // An OS error is harmless here, because the next commit queries the servers itself.
       if (osErrorName(error) === null) throw error;
     });
@@ -99,7 +99,7 @@ export async function show(first: Version, signed: Signed, shown: Shown): Promis
     directory,
     isShared,
     tree: room === null ? tree : keepingWhole(keepingRoom(tree, room)),
-    folder: folder.path,
+    stateDirectory: folder.path,
     isPinned: way === "pinned",
     catchUp: way === "follow" ? async () => follower?.catchUp() : null,
     accessMs,
@@ -119,32 +119,32 @@ export async function show(first: Version, signed: Signed, shown: Shown): Promis
       return voice.fail("destination", `${name} ${mounted.detail}`, SYSEXIT.usage);
     return voice.fail("no_mount", `${name} cannot be mounted: ${mounted.detail}`, SYSEXIT.local);
   }
-  const { detach, gone, renew } = mounted.value;
+  const { detach, unmounted: gone, invalidateCaches: renew } = mounted.value;
   let isStopped = false;
   stop.addEventListener("abort", () => {
     isStopped = true;
     detach();
   });
-  folder.keepWhy(null);
+  folder.writeKeepReason(null);
   tellMounted(version, shown, tree.isChanged);
   if (!wanted.isForeground) {
     voice.result(SYSEXIT.ok, Math.round(performance.now()));
     goOnAlone(folder.log);
   }
-  versions.times.keep(version, tree.times);
+  versions.times.store(version, tree.times);
   watchSent();
   if (way === "follow") {
     const next = async (opened: Version): Promise<void> => {
-      const times = await versions.times.of(opened);
+      const times = await versions.times.timesOf(opened);
       version = opened;
       try {
         noteOf(version)();
       } catch {
         // If the disk is full, the record is not updated and `ciruela mount list` shows the previous version.
       }
-      await renew(tree.show({ version: opened, times }));
+      await renew(tree.switchTo({ version: opened, times }));
     };
-    follower = follow(version, { command: uploading, path, newest: versions.newest, voice, next, gone });
+    follower = follow(version, { command: uploading, path, newest: versions.newest, reporter: voice, switchTo: next, gone });
   }
   await gone;
   ended.abort();
@@ -157,11 +157,11 @@ export async function show(first: Version, signed: Signed, shown: Shown): Promis
 
 function tellMounted(
   { index, origin }: Version,
-  { wanted, place, run: { voice } }: Shown,
+  { wanted, location: place, context: { reporter: voice } }: Shown,
   isChanged: boolean,
 ): void {
-  const { path, way, directory: written } = wanted;
-  const { directory, folder } = place;
+  const { path, mode: way, directory: written } = wanted;
+  const { directory, stateDirectory: folder } = place;
   const { timestamp } = origin;
   const what = isChanged
     ? `${path}: ${index.image}, with your uncommitted changes`

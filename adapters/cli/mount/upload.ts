@@ -38,7 +38,7 @@ export async function changesIn(folder: MountFolder): Promise<Kept | "damaged" |
     const draft = readDraft(index, folder.changes);
     // Even an unchanged tree needs a commit if changes were uploaded and then undone locally, since the servers may
     // have them.
-    return draft.isChanged || folder.sent.isOpen(index.image) ? { ...found, index, draft } : null;
+    return draft.isChanged || folder.uploadLog.hasAttempts(index.image) ? { ...found, index, draft } : null;
   } catch {
     return "damaged";
   }
@@ -54,7 +54,7 @@ export function failDamaged(voice: Voice, written: string, folder: MountFolder):
  * Builds a message that tells the user where to find uncommitted changes, which are visible only while the directory is
  * mounted.
  */
-export function keptSentence({ directory, folder }: Place, path: VPath): string {
+export function keptSentence({ directory, stateDirectory: folder }: Place, path: VPath): string {
   if (folder.isMounted()) return `your changes are kept in ${quoted(directory)}`;
   return `your changes are kept on this machine (to see them, mount ${path} at ${quoted(directory)} with --write)`;
 }
@@ -69,16 +69,16 @@ export async function uploadChanges(
   command: MountCommand & { readonly path: VPath },
   version: Version,
   voice: Voice,
-  { directory, folder }: Place,
+  { directory, stateDirectory: folder }: Place,
   keys: readonly SigningKey[],
   draft: Draft = readDraft(version.index, folder.changes),
 ): Promise<Uploaded> {
   const record = folder.read()?.record;
   const cacheBytes = record?.cacheBytes ?? 0;
-  const { changes, sent } = folder;
-  const kept = keptSentence({ directory, folder }, command.path);
+  const { changes, uploadLog: sent } = folder;
+  const kept = keptSentence({ directory, stateDirectory: folder }, command.path);
   const fail = (code: Reason, message: string, status: number): Uploaded => {
-    voice.trouble(code, `${message}; ${kept}`);
+    voice.error(code, `${message}; ${kept}`);
     return { status, image: null };
   };
   if (record?.unproved !== undefined) {
@@ -87,7 +87,7 @@ export async function uploadChanges(
     const refusal = await refusalOfMounted(command, record, trust.value, voice);
     if (refusal !== null) return fail("not_signed", refusal, SYSEXIT.data);
   }
-  const mounted = { directory, kept, version, changes, draft, sent, cacheBytes };
+  const mounted = { directory, keptMessage: kept, version, changes, draft, uploadLog: sent, cacheBytes };
   const end: CommitEnd = await commitChanges(command, mounted, voice, keys);
   return { status: end.status, image: end.kind === "made" ? end.image : null };
 }

@@ -18,7 +18,7 @@ const SOON_MS = 10_000;
 export type Versions = {
   readonly newest: () => Promise<Result<Version, ReadingCode>>;
   /** Opens a version by image ID. If the caller passes the index text, no server needs to be contacted. */
-  readonly known: (image: ImageId, text?: Uint8Array) => Promise<Result<Version, ReadingCode>>;
+  readonly byImageId: (image: ImageId, text?: Uint8Array) => Promise<Result<Version, ReadingCode>>;
   /** File modification times, combined from the local cache and the servers. */
   readonly times: KeptTimes;
 };
@@ -37,7 +37,7 @@ export function versionsOf(
   const times = openKeptTimes(path, entryPoints);
   return {
     newest: () => openVersion(path, from, trust, { ...options, times: times.wanted }),
-    known: (image, text) =>
+    byImageId: (image, text) =>
       openVersion(path, { ...from, version: image }, NO_TRUST, {
         ...options,
         times: true,
@@ -69,21 +69,21 @@ export async function settleTree(
   tree: Tree,
   base: ImageId,
   image: ImageId,
-  { sent }: MountFolder,
+  { uploadLog: sent }: MountFolder,
   versions: Versions,
   noteOf: (version: Version) => () => void,
 ): Promise<Settled> {
   const notes = await sent.read(base);
   const own = notes.find(({ images }) => images.includes(image));
-  const opened = await versions.known(image, own?.index.image === image ? own.text : undefined);
+  const opened = await versions.byImageId(image, own?.index.image === image ? own.text : undefined);
   if (!opened.ok) throw new Error(opened.code);
   const version = opened.value;
   const note = noteOf(version);
-  const times = await versions.times.of(version, Date.now());
+  const times = await versions.times.timesOf(version, Date.now());
   const outdated = tree.settle({ version, times }, own?.index ?? version.index);
   // Switch the record last, because the local changes must always be read together with the version they are based on.
   note();
   sent.clear();
-  versions.times.keep(version, tree.times);
+  versions.times.store(version, tree.times);
   return { version, outdated };
 }

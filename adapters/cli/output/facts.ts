@@ -58,19 +58,19 @@ export type Facts = {
   /**
    * Keys of the messages that were already printed and must not repeat, such as a scan result or an unreachable host.
    */
-  readonly told: Set<string>;
+  readonly printedKeys: Set<string>;
   /** The size in bytes of each scanned image, which is the upload's total until the first progress report arrives. */
   readonly sizes: Map<ImageId, number>;
 };
 
 export function createFacts(): Facts {
-  return { uploads: new Map(), told: new Set(), sizes: new Map() };
+  return { uploads: new Map(), printedKeys: new Set(), sizes: new Map() };
 }
 
 /** Returns true the first time it is called with a given key, so that the caller prints a message only once. */
 export function tellOnce(facts: Facts, what: string): boolean {
-  if (facts.told.has(what)) return false;
-  facts.told.add(what);
+  if (facts.printedKeys.has(what)) return false;
+  facts.printedKeys.add(what);
   return true;
 }
 

@@ -57,7 +57,7 @@ export function createJson({ version, stdout, progressMs, uploads }: JsonOptions
     data: (_, object) => say(object),
     bytes: (_, object) => say(object?.()),
     note: (_, object) => say(object),
-    trouble,
+    error: trouble,
     interrupted: (signal) => trouble("interrupted", interruptedSentences(facts, signal).join("\n")),
     result(status, elapsedMs) {
       // Omit recorded errors if the command succeeded, for example because other servers responded or accepted the

@@ -113,7 +113,7 @@ export function createLines({ version, stdout, stderr, progressMs, elapsedMs }: 
     },
     bytes: (bytes) => stdout.write(bytes),
     note: say,
-    trouble: (_, message) => say(`error: ${message}`),
+    error: (_, message) => say(`error: ${message}`),
     interrupted(signal) {
       for (const sentence of interruptedSentences(facts, signal)) say(sentence);
       for (const upload of facts.uploads.values())

@@ -90,15 +90,15 @@ function drawLine(name: string, bytes: number, total: number, numbers: string, s
   return `${fit(name, left - bar - 1)} ${picture} ${numbers}`;
 }
 
-type Group = { readonly about: string; readonly names: readonly string[]; readonly color: number };
+type Group = { readonly label: string; readonly names: readonly string[]; readonly color: number };
 
 function drawHosts(upload: UploadFacts, screen: Screen, name: ServerNamer): string {
   const { holders, received } = upload;
   const groups: readonly Group[] = [
-    { about: "live", names: holders.length === 0 ? received : holders.map(name), color: GREEN },
+    { label: "live", names: holders.length === 0 ? received : holders.map(name), color: GREEN },
     ...waitingGroups(upload, name),
-    { about: "aborted", names: [...upload.aborted.keys()], color: RED },
-    { about: "rejected", names: rejectingServers(upload).map(name), color: RED },
+    { label: "aborted", names: [...upload.aborted.keys()], color: RED },
+    { label: "rejected", names: rejectingServers(upload).map(name), color: RED },
   ];
   const filled = groups.filter(({ names }) => names.length > 0);
   if (filled.length === 0) {
@@ -107,12 +107,12 @@ function drawHosts(upload: UploadFacts, screen: Screen, name: ServerNamer): stri
   }
   let room = screen.columns - 3;
   const parts: string[] = [];
-  for (const [at, { about, names, color }] of filled.entries()) {
+  for (const [at, { label: about, names, color }] of filled.entries()) {
     // Reserve space for the counts of later groups, because an unreachable server matters more than another server's
     // name.
     const later = filled
       .slice(at + 1)
-      .reduce((sum, each) => sum + widthOf(`; ${each.about}: ${each.names.length}`), 0);
+      .reduce((sum, each) => sum + widthOf(`; ${each.label}: ${each.names.length}`), 0);
     const text = groupText(about, names, room - later) ?? groupText(about, names, room);
     if (text === null) break;
     parts.push(paint(text, color, screen));
@@ -139,7 +139,7 @@ function waitingGroups(
 ): readonly Group[] {
   const open = [...missing.filter(({ refusal }) => refusal === null), ...unconfirmed];
   return WAIT_CAUSES.map((cause) => ({
-    about: CAUSE_LABELS[cause],
+    label: CAUSE_LABELS[cause],
     names:
       cause === "pending" && missing.length === 0
         ? waitingFor

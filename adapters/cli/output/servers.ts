@@ -171,7 +171,7 @@ export function problemsSentence(problems: readonly Problem[]): string {
  */
 export function tellUncounted(servers: readonly Surveyed[], voice: Voice): void {
   const answering = servers.filter(({ answered }) => answered);
-  const older = answering.filter(({ namesSilent }) => !namesSilent);
+  const older = answering.filter(({ reportsSilentPeers: namesSilent }) => !namesSilent);
   // One server that reports unreachable peers is enough.
   if (older.length === 0 || older.length < answering.length) return;
   const names = older.slice(0, NAMES_MAX).map(nameOfServer).join(", ");

@@ -56,7 +56,7 @@ export type Voice = {
   /** Prints an informational message. In JSON mode, prints only the object, if one is given. */
   note(line: string, object?: JsonObject): void;
   /** Reports that the command, or a part of it, has failed. The message must be a single line. */
-  trouble(reason: Reason, message: string, more?: ErrorDetails): void;
+  error(reason: Reason, message: string, more?: ErrorDetails): void;
   /** Reports an error and returns `status`, so that the caller can return it as the exit status. */
   fail(reason: Reason, message: string, status: number, more?: ErrorDetails): number;
   /** Reports that a signal has interrupted the command. */
@@ -78,7 +78,7 @@ export function withFail(voice: Omit<Voice, "fail">): Voice {
   return {
     ...voice,
     fail(reason, message, status, more) {
-      voice.trouble(reason, message, more);
+      voice.error(reason, message, more);
       return status;
     },
   };

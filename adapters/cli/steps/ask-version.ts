@@ -43,15 +43,15 @@ export type AskOptions = {
   readonly port: number;
   readonly entryPoints: readonly string[];
   /** If true, fall back to other servers of the cluster when the specified hosts do not respond. */
-  readonly withOthers?: boolean;
+  readonly allowsFallback?: boolean;
 };
 
 export type VersionQuestion = {
-  readonly ask: () => Promise<Answer>;
+  readonly poll: () => Promise<Answer>;
   /** Returns the duration of the last response, excluding time spent waiting for unresponsive servers. */
-  readonly answerMs: () => number;
+  readonly lastResponseMs: () => number;
   /** Returns true if an HTTP request timed out during the last poll. */
-  readonly wasLate: () => boolean;
+  readonly didTimeOut: () => boolean;
   /**
    * Returns the local directory of the path, if the server at this address runs on this machine and reports its
    * directory.
@@ -61,14 +61,14 @@ export type VersionQuestion = {
 
 export function createVersionQuestion(
   path: VPath,
-  { port, entryPoints, withOthers = false }: AskOptions,
+  { port, entryPoints, allowsFallback: withOthers = false }: AskOptions,
 ): VersionQuestion {
   const access = accessOfRun();
   let isForbidden = false;
   let isLate = false;
   const { get, resolve } = createServerPages(port, {
-    silent: () => (isLate = true),
-    forbidden: () => (isForbidden = true),
+    onTimeout: () => (isLate = true),
+    onForbidden: () => (isForbidden = true),
     keepAlive: true,
     bytesMax: LIST_PAGE_BYTES_MAX,
   });
@@ -187,13 +187,13 @@ export function createVersionQuestion(
   async function askInTime(): Promise<Answer> {
     const startedAt = performance.now();
     const answer = await ask();
-    return answer.kind === "silent" && (await access?.wasHeldUp(startedAt)) === true ? askInTime() : answer;
+    return answer.kind === "silent" && (await access?.wasBlockedByPrompt(startedAt)) === true ? askInTime() : answer;
   }
 
   return {
-    ask: () => Promise.race([askInTime(), keysFailed]),
-    answerMs: () => answerMs,
-    wasLate: () => isLate,
+    poll: () => Promise.race([askInTime(), keysFailed]),
+    lastResponseMs: () => answerMs,
+    didTimeOut: () => isLate,
     directoryOf,
   };
 }

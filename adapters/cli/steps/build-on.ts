@@ -25,7 +25,7 @@ export type Base = {
   readonly signer: Signer;
   readonly trust: Trust;
   /** Set if the version is being signed as the pre-signed rollback target of a canary rollout. */
-  readonly isWayBack?: true;
+  readonly isRollbackTarget?: true;
 };
 
 /**
@@ -89,7 +89,7 @@ function tellProblems(trust: Trust, voice: Voice): void {
 
 function strangerSentence(base: Base): string {
   const yours =
-    base.isWayBack === true
+    base.isRollbackTarget === true
       ? "you are signing it as the rollback target of this rollout"
       : "your signature will also cover its files";
   return `${printable(base.scope.path)}: ${signerSentence(base.image, base.signer)}; ${yours}`;

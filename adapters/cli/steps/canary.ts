@@ -75,7 +75,7 @@ export async function withCanaries(
       const listed = releasesAt(answering).versions.find(({ image }) => image === before);
       const signer = listed === undefined ? NO_SIGNER : await signerOf(listed, trust.value);
       const why = refusalOf(
-        { scope: scopeOf(command, job.path), image: before, signer, trust: trust.value, isWayBack: true },
+        { scope: scopeOf(command, job.path), image: before, signer, trust: trust.value, isRollbackTarget: true },
         voice,
       );
       if (why !== null) return refused("not_signed", why);

@@ -61,7 +61,7 @@ export type Place = {
   /** The path of the file within the deployed directory. */
   readonly name: string;
   /** The temporary working directory. */
-  readonly folder: string;
+  readonly directory: string;
   /** The path of the copy to upload, which is the only file in its directory tree. */
   readonly staged: string;
 };
@@ -70,20 +70,20 @@ export type Place = {
 export type Way = {
   readonly mustExist: boolean;
   /** True if the user can be prompted on a terminal. */
-  readonly asks: boolean;
+  readonly canPrompt: boolean;
   /**
    * Writes the staged copy, and resolves to null if it is ready to upload. `before` is the base version of the
    * previous, superseded attempt.
    */
   readonly prepare: (place: Place, before: Base | null, now: Base) => Promise<Changed | null>;
   /** Called after a failure. If it returns a message about unsaved edits, the temporary directory is kept. */
-  readonly kept?: (place: Place) => string | null;
+  readonly describeUnsavedEdits?: (place: Place) => string | null;
   /** Rewrites a report before it is shown to the user. */
-  readonly shown?: (report: Report) => Report;
+  readonly rewriteReport?: (report: Report) => Report;
 };
 
 type Work = Place &
-  Way & { readonly command: FileCommand; readonly keys: readonly SigningKey[]; readonly voice: Voice };
+  Way & { readonly command: FileCommand; readonly keys: readonly SigningKey[]; readonly reporter: Voice };
 
 export function parseFileCommand(
   { dir, file, multiple }: { readonly dir: string; readonly file: string; readonly multiple: boolean },
@@ -108,7 +108,7 @@ export async function changeFile(
   const made = makeTemporary("ciruela-file-");
   if (!made.ok) return voice.fail("source", made.detail, EXIT_OF.source);
   const folder = made.value;
-  const work: Work = { ...way, command, keys, voice, name, folder, staged: join(folder, "tree", name) };
+  const work: Work = { ...way, command, keys, reporter: voice, name, directory: folder, staged: join(folder, "tree", name) };
   let isDone = false;
   const attempt = async (): Promise<Changed> => {
     try {
@@ -123,7 +123,7 @@ export async function changeFile(
     }
   };
   const changed = await leaveAfter(attempt, (exited) => {
-    const message = isDone ? null : (way.kept?.(work) ?? null);
+    const message = isDone ? null : (way.describeUnsavedEdits?.(work) ?? null);
     if (message === null) removeQuietly(folder);
     // After a signal, the final JSON object has already been printed, and nothing may follow it.
     else if (!exited || !command.json)
@@ -150,7 +150,7 @@ export function stagingSentence(name: string, error: unknown): string | null {
 }
 
 async function perform(work: Work): Promise<Changed> {
-  const { command, voice, mustExist, staged } = work;
+  const { command, reporter: voice, mustExist, staged } = work;
   const wanted = { kind: "file", file: command.file, mustExist } as const;
   let before: Base | null = null;
   for (let left = command.redo; ; left--) {
@@ -163,7 +163,7 @@ async function perform(work: Work): Promise<Changed> {
     }
     const other = otherImageSentence(command, reading.index.image);
     if (other !== null) {
-      voice.trouble("superseded", other, { winner: reading.index.image });
+      voice.error("superseded", other, { winner: reading.index.image });
       return { kind: "uploaded", ended: { succeeded: false, sourceFailed: false } };
     }
     const prepared =
@@ -171,7 +171,7 @@ async function perform(work: Work): Promise<Changed> {
     if (prepared !== null) return prepared;
     const isProgram = reading.file?.executable ?? (statSync(staged).mode & 0o100) !== 0;
     chmodSync(staged, isProgram ? 0o755 : 0o644);
-    const { ended, seen, finished, isRefused, isTroubled } = await replace(work, reading, trust.value);
+    const { ended, seen, finished, isRefused, hasHookFailed: isTroubled } = await replace(work, reading, trust.value);
     const outcome = outcomeOf(ended.succeeded, seen, command.confirm !== null || isTroubled, left);
     if ("by" in outcome && (await isRedone(work, outcome))) {
       before = reading;
@@ -180,7 +180,7 @@ async function perform(work: Work): Promise<Changed> {
     const won = outcome.kind === "made";
     const { arriving } = reading.origin;
     if (outcome.kind === "failed" && arriving !== null && isRefused)
-      voice.trouble("arriving", arrivingSentence(command.path, arriving.image));
+      voice.error("arriving", arrivingSentence(command.path, arriving.image));
     if (outcome.kind === "failed" && isRefused && command.clusters.length > 1)
       voice.note(
         `note: the change was based on the version at ${command.clusters[0]?.name}: if another cluster has a different version, run the command separately for that cluster`,
@@ -194,7 +194,7 @@ async function perform(work: Work): Promise<Changed> {
 
 /** Checks the signer of the base version, prompting if possible. Returns null if the change may proceed. */
 async function checkSigner(
-  { command, asks, voice }: Work,
+  { command, canPrompt: asks, reporter: voice }: Work,
   { index, origin }: Base,
   trust: Trust,
 ): Promise<Changed | null> {
@@ -214,7 +214,7 @@ async function checkSigner(
  * servers kept.
  */
 async function replace(
-  { command, folder, keys, voice, shown }: Work,
+  { command, directory: folder, keys, reporter: voice, rewriteReport: shown }: Work,
   { index, text, origin, entryPoints }: Base,
   trust: Trust,
 ): Promise<{
@@ -223,7 +223,7 @@ async function replace(
   readonly finished: Extract<Report, { type: "finished" }> | null;
   /** True if there were rejections and all of them were caused by a conflicting version. */
   readonly isRefused: boolean;
-  readonly isTroubled: boolean;
+  readonly hasHookFailed: boolean;
 }> {
   const job: UploadJob = {
     source: join(folder, "tree") as RootName,
@@ -247,13 +247,13 @@ async function replace(
   });
   const found = await race.after(ended);
   race.stop();
-  const seen = await withOurs(command, found, { before: index, base: index, folder: job.source, trust });
+  const seen = await withOurs(command, found, { before: index, base: index, directory: job.source, trust });
   return {
     ended,
     seen,
     finished,
     isRefused: isContested(race.contest.refusals),
-    isTroubled: race.contest.isTroubled,
+    hasHookFailed: race.contest.hasHookFailed,
   };
 }
 
@@ -262,7 +262,7 @@ async function replace(
  * agrees.
  */
 async function isRedone(
-  { command, voice, asks }: Work,
+  { command, reporter: voice, canPrompt: asks }: Work,
   { kind, by: winner }: Extract<Outcome, { readonly by: ImageId }>,
 ): Promise<boolean> {
   const message = supersededSentence(command.path, displayId(voice, winner));
@@ -271,7 +271,7 @@ async function isRedone(
     return true;
   }
   if (!asks) {
-    voice.trouble("superseded", `${message}: run the command again, or use --redo`, { winner });
+    voice.error("superseded", `${message}: run the command again, or use --redo`, { winner });
     return false;
   }
   voice.terminal?.clearProgress();

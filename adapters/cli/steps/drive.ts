@@ -41,7 +41,7 @@ export type DriveOptions = {
   /** Used only by mounts. Called once, as soon as blocks can be requested; the blocks are delivered to `taker`. */
   readonly ready?: (feed: Driver["feed"]) => void;
   readonly taker?: Taker;
-  readonly pages?: Pick<PagesOptions, "forbidden" | "pageMs" | "silent">;
+  readonly pages?: Pick<PagesOptions, "onForbidden" | "pageMs" | "onTimeout">;
 };
 
 export async function drive(
@@ -74,7 +74,7 @@ export async function drive(
         links,
         storage,
         digester,
-        names: access?.naming(names) ?? names,
+        names: access?.wrapResolver(names) ?? names,
         signer: {
           sign: (payloads, done) => void signAll(keys, payloads).then(done, failed),
         },

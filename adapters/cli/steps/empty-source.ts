@@ -21,7 +21,7 @@ const READ_MS = 30_000;
  * Describes the files that an empty upload would delete. `isKnown` is false if the servers were unreachable or timed
  * out.
  */
-type Loss = { readonly what: string; readonly isKnown: boolean };
+type Loss = { readonly description: string; readonly isKnown: boolean };
 
 /**
  * Reports and returns the first deletion that the user has not confirmed. Returns null if all uploads of this source
@@ -37,8 +37,8 @@ export async function refusedLoss(
     for (const cluster of options.clusters) {
       const loss = await lossAt(job, cluster, options);
       if (loss === null || (await isWanted(source, loss, options))) continue;
-      const message = `${quoted(source)} has no files, but ${loss.what}: nothing was uploaded; to upload it anyway, add --allow-empty`;
-      voice.trouble(SOURCE_EMPTY, message, { source, cluster: cluster.name, path: job.path });
+      const message = `${quoted(source)} has no files, but ${loss.description}: nothing was uploaded; to upload it anyway, add --allow-empty`;
+      voice.error(SOURCE_EMPTY, message, { source, cluster: cluster.name, path: job.path });
       return loss;
     }
   return null;
@@ -54,16 +54,16 @@ async function lossAt(
   const about = nameOf({ cluster: cluster.name, path });
   if (there.ok) {
     const files = fileCount(there.index);
-    return files === 0 ? null : { what: `${about} has ${counted(files, "file")}`, isKnown: true };
+    return files === 0 ? null : { description: `${about} has ${counted(files, "file")}`, isKnown: true };
   }
   if (there.code === "nothing_there") return null;
   const isKnown = there.code !== "unreachable" && there.code !== "deadline";
   return {
-    what: `the client could not read the version that it would replace: ${readingSentence(about, there)}`,
+    description: `the client could not read the version that it would replace: ${readingSentence(about, there)}`,
     isKnown,
   };
 }
 
-async function isWanted(source: string, { what }: Loss, { json }: ClusterOptions): Promise<boolean> {
+async function isWanted(source: string, { description: what }: Loss, { json }: ClusterOptions): Promise<boolean> {
   return !json && isTerminal() && agrees(`${quoted(source)} has no files, but ${what}. Upload it anyway?`);
 }

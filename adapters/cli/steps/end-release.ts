@@ -31,7 +31,7 @@ const OTHERS_MS = 1_000;
  * early-success rules.
  */
 export function lastUploadsOf(transfers: Readonly<UploaderState["transfers"]>): readonly UploadJob[] {
-  return transfers.flatMap(({ job: { path }, source, signed, done, finished }) => {
+  return transfers.flatMap(({ job: { path }, source, signed, receipts: done, finished }) => {
     const plan = signed?.canary;
     const image = source.index?.image;
     if (signed === null || image === undefined || finished?.ok !== true || !plan?.retreat) return [];

@@ -79,12 +79,12 @@ function part(text: ByteString, from: number, to?: number): ByteString {
  */
 export function parseChanges(text: ByteString): Result<readonly Change[], "usage"> {
   const foreign = foreignEncoding("", bytesOf(text));
-  if (foreign !== null) return wrong(`${foreign.what}: ${foreign.mend}`);
+  if (foreign !== null) return wrong(`${foreign.what}: ${foreign.remedy}`);
   const changes: Change[] = [];
   for (const [at, whole] of linesOf(text).entries()) {
     const line = whole.replace(BLANKS_IN_FRONT, "") as ByteString;
     if (line.trim() === "" || line.startsWith("#")) continue;
-    if (isMarkdownFence(line)) return wrong(`line ${at + 1}: ${MARKDOWN_FENCE.what}: ${MARKDOWN_FENCE.mend}`);
+    if (isMarkdownFence(line)) return wrong(`line ${at + 1}: ${MARKDOWN_FENCE.what}: ${MARKDOWN_FENCE.remedy}`);
     const [word = ""] = WORD.exec(line) ?? [];
     const argument = line.slice(word.length).replace(BLANKS_IN_FRONT, "") as ByteString;
     const change = parseChange(word.toLowerCase(), argument, "");

@@ -83,7 +83,7 @@ export async function withSigner(reading: Failed, path: VPath, options: From, tr
  */
 export async function reasonOf(reading: Failed, startedAt: number): Promise<Failed | null> {
   const access = accessOfRun();
-  if ((await access?.wasHeldUp(startedAt)) === true) return null;
+  if ((await access?.wasBlockedByPrompt(startedAt)) === true) return null;
   const isRefused = reading.code === "unreachable" && access?.isKeyRefused() === true;
   return isRefused ? { ...reading, code: "may_not_read" } : reading;
 }
@@ -169,7 +169,7 @@ export async function patientSurvey(path: VPath | null, options: Asking): Promis
   for (let pageMs = PAGE_MS, spentMs = 0; ; pageMs = Math.min(2 * pageMs, waitMs - spentMs)) {
     let isSilent = false;
     const left = { ...options, deadlineMs: options.deadlineMs - spentMs };
-    const found = await survey(path, left, { pageMs, silent: () => (isSilent = true) });
+    const found = await survey(path, left, { pageMs, onTimeout: () => (isSilent = true) });
     spentMs = Math.ceil(performance.now() - startedAt);
     const isTold = found.some(({ answered, denial }) => answered || denial !== null);
     if (isTold || !isSilent || spentMs >= waitMs) return found;
@@ -180,7 +180,7 @@ export async function patientSurvey(path: VPath | null, options: Asking): Promis
 export async function survey(
   path: VPath | null,
   options: Asking,
-  pages: Pick<PagesOptions, "pageMs" | "silent"> = {},
+  pages: Pick<PagesOptions, "pageMs" | "onTimeout"> = {},
 ): Promise<readonly Seen[]> {
   const { driveSurvey } = await import("./drive.ts");
   const { entryPoints, deadlineMs, port, prefersDirect = false } = options;
@@ -189,9 +189,9 @@ export async function survey(
   const forbidden = (address: Address, page: string): void => void closed.add(`${address} ${page}`);
   // Request the version history too, because that response also shows whether the user may read the path.
   const config = { path, entryPoints, deadlineMs, history: true, prefersDirect };
-  const found = surveyed(await driveSurvey(config, port, { ...pages, forbidden }));
+  const found = surveyed(await driveSurvey(config, port, { ...pages, onForbidden: forbidden }));
   const isWhole = found.length > 0 && found.every(({ answered }) => answered);
-  if (!isWhole && (await accessOfRun()?.wasHeldUp(startedAt)) === true) return survey(path, options, pages);
+  if (!isWhole && (await accessOfRun()?.wasBlockedByPrompt(startedAt)) === true) return survey(path, options, pages);
   return withDenials(found, path, port, (address, page) => closed.has(`${address} ${page}`));
 }
 

@@ -22,16 +22,16 @@ import { type Change, watchRace, withOurs } from "./who-wins.ts";
 type Finished = Extract<Report, { type: "finished" }>;
 
 export type ReplaceOptions = {
-  readonly voice: Voice;
+  readonly reporter: Voice;
   /** The number of `--redo` attempts that remain. */
-  readonly left: number;
+  readonly redosLeft: number;
   /** A newer image that the servers were still downloading when the change was prepared, if any. */
   readonly arriving: ImageId | null;
   /** The change being uploaded, used to check whether a competing version already contains it. */
   readonly change?: Change;
   readonly storage?: (disk: Storage) => Storage;
   /** Rewrites a report before it is shown to the user. */
-  readonly shown: (report: Report) => Report;
+  readonly rewriteReport: (report: Report) => Report;
 };
 
 /**
@@ -46,7 +46,7 @@ export async function replaceVersion(
   command: ClusterOptions & { readonly path: VPath },
   source: Omit<UploadJob, "path" | "mode"> & { readonly oldImage: ImageId },
   keys: readonly SigningKey[],
-  { voice, left, arriving, change, storage, shown }: ReplaceOptions,
+  { reporter: voice, redosLeft: left, arriving, change, storage, rewriteReport: shown }: ReplaceOptions,
 ): Promise<Replaced> {
   const { oldImage } = source;
   const job: UploadJob = { ...source, path: command.path, mode: "replace" };
@@ -80,7 +80,7 @@ export async function replaceVersion(
   const outcome = outcomeOf(
     ended?.succeeded === true,
     seen,
-    command.confirm !== null || race.contest.isTroubled,
+    command.confirm !== null || race.contest.hasHookFailed,
     left,
   );
   const won = outcome.kind === "made";
@@ -92,7 +92,7 @@ export async function replaceVersion(
     voice.note("warning: nothing was changed: the result is identical to the current version");
   if ("by" in outcome) return outcome;
   if (!won && arriving !== null && isContested(refusals))
-    voice.trouble("arriving", arrivingSentence(command.path, arriving));
+    voice.error("arriving", arrivingSentence(command.path, arriving));
   return {
     status: won ? SYSEXIT.ok : exitOf(ended?.sourceFailed === true, finished, refusals),
     image: ours,

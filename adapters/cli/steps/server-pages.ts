@@ -17,7 +17,7 @@ export type ServerPages = {
 /** Creates a status client. `port` is the default for hosts that are given without one. */
 export function createServerPages(port: number, options: Partial<PagesOptions> = {}): ServerPages {
   const access = accessOfRun();
-  const names = access?.naming(createNames({ port })) ?? createNames({ port });
+  const names = access?.wrapResolver(createNames({ port })) ?? createNames({ port });
   const dialler = access === null ? {} : { dialler: access.dialler };
   const pages = createPages({ localHost: "0.0.0.0", ...options, ...dialler });
   return {

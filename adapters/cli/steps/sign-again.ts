@@ -75,9 +75,9 @@ export async function signAgain(
  * Describes the operation about to run, as a message for the plain format and as structured data for the concise
  * format.
  */
-export type Plan = { readonly sentence: string; readonly operation: Operation };
+export type Plan = { readonly message: string; readonly operation: Operation };
 
-export function announce(voice: Voice, { sentence, operation }: Plan): void {
+export function announce(voice: Voice, { message: sentence, operation }: Plan): void {
   if (voice.terminal === undefined) voice.note(sentence);
   else voice.terminal.begin(operation);
 }
@@ -89,7 +89,7 @@ export function announce(voice: Voice, { sentence, operation }: Plan): void {
  */
 export function tellDryRun(
   voice: Voice,
-  { sentence, operation }: Plan,
+  { message: sentence, operation }: Plan,
   change: { readonly path: VPath; readonly image: ImageId; readonly old_image: ImageId },
   summary: string | null = null,
 ): number {

@@ -23,7 +23,7 @@ const AHEAD = 2; // Requests in flight per worker thread, so that the next one i
 const CONTEXT = { db: "" as RootName }; // A client has no database directory.
 
 type Asked = { readonly request: DiskRequest; readonly done: (result: DiskResult) => void };
-type Running = { readonly program: DrivenProgram<DiskResult>; readonly done: Asked["done"] };
+type Running = { readonly routine: DrivenProgram<DiskResult>; readonly done: Asked["done"] };
 
 /**
  * Creates the storage for reading local source directories.
@@ -49,7 +49,7 @@ export async function createSourceStorage(threads: number, keeps = false): Promi
     running = [];
     const left: Running[] = [];
     for (const each of all) {
-      const step = resume(fs, each.program);
+      const step = resume(fs, each.routine);
       if (step.kind === "paused") left.push(each);
       else if (step.kind === "ended") each.done(step.value);
       else each.done({ ok: false, code: step.failure.code, detail: step.failure.message });
@@ -65,7 +65,7 @@ export async function createSourceStorage(threads: number, keeps = false): Promi
   }
 
   function runHere({ request, done }: Asked): void {
-    running.push({ program: driven(programOf(request, CONTEXT)), done });
+    running.push({ routine: driven(programOf(request, CONTEXT)), done });
     tick();
   }
 

@@ -114,8 +114,8 @@ function nothingIsSigned(): never {
 
 /** Key loading options for read-only commands, which need only public keys and therefore never sign or prompt. */
 const PUBLIC_HALVES: Means = {
-  inAgent: (publicKey) => ({ publicKey, sign: nothingIsSigned }),
-  ask: () => null,
+  findInAgent: (publicKey) => ({ publicKey, sign: nothingIsSigned }),
+  promptPassphrase: () => null,
 };
 
 function ownKeys({
@@ -148,7 +148,7 @@ async function namedKeys(file: string): Promise<Result<Trust, "keys">> {
       "keys",
       printProblem({
         ...problem,
-        mend: "remove the hosts and the path: unlike trusted_keys, this file contains only public keys",
+        remedy: "remove the hosts and the path: unlike trusted_keys, this file contains only public keys",
       }),
     );
   if (problem !== undefined) return refused("keys", printProblem(problem));

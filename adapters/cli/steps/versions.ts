@@ -46,7 +46,7 @@ export type Versions = Omit<Releases, "versions"> & {
   /** The number of servers that responded and are, or may be, configured for the path. */
   readonly servers: number;
   /** The number of servers that report their retained versions, which 0.6.12 servers do not. */
-  readonly telling: number;
+  readonly historyServerCount: number;
   readonly silent: readonly Seen[];
 };
 
@@ -73,7 +73,7 @@ export async function versionsAt(
   const counted = servers.filter(({ isConfigured }) => isConfigured !== false);
   const telling = counted.filter((each) => each.versions !== null).length;
   if (found.versions.length === 0 && found.arriving === null)
-    return silenceRefusal({ telling, silent }) ?? refused("no_history", path);
+    return silenceRefusal({ historyServerCount: telling, silent }) ?? refused("no_history", path);
   const versions: ShownVersion[] = [];
   for (const { image, isPresent, isTakenBack, afterFailed, holders, shownBy, ...last } of found.versions) {
     const { first } = last;
@@ -95,7 +95,7 @@ export async function versionsAt(
   const [newest] = versions;
   if (newest !== undefined && acceptedIn(versions, trust).length === 0)
     return refused("not_signed", lackOf(newest, trust));
-  return accepted({ ...found, versions, servers: counted.length, telling, silent });
+  return accepted({ ...found, versions, servers: counted.length, historyServerCount: telling, silent });
 }
 
 /**
@@ -103,9 +103,9 @@ export async function versionsAt(
  * null.
  */
 export function silenceRefusal({
-  telling,
+  historyServerCount: telling,
   silent,
-}: Pick<Versions, "telling" | "silent">): Refused<"servers_silent"> | null {
+}: Pick<Versions, "historyServerCount" | "silent">): Refused<"servers_silent"> | null {
   // Exclude servers that rejected the user's keys, because retrying will not help with them.
   const waitingFor = silent.filter(({ denial }) => !isOfUser(denial));
   if (!isHistoryIncomplete(telling, waitingFor.length)) return null;

@@ -85,7 +85,7 @@ export async function pause(ms: number, done: AbortSignal): Promise<void> {
 export type Change = {
   readonly before: IndexBody;
   readonly base: IndexBody;
-  readonly folder: string;
+  readonly directory: string;
   readonly trust: Trust;
 };
 
@@ -96,7 +96,7 @@ export type Change = {
 export async function withOurs(
   command: Command,
   seen: Settled,
-  { before, base, folder, trust }: Change,
+  { before, base, directory: folder, trust }: Change,
 ): Promise<Settled> {
   if (seen.kind !== "superseded" || seen.isIn === true) return seen;
   const newest = await read(

@@ -28,21 +28,21 @@ export type Given = (bytes: Uint8Array | null) => void;
 
 export type Segments = {
   /** Loads the records that have been added to any segment since the last scan. */
-  look(): void;
+  rescan(): void;
   has(hashes: Uint8Array, at: number): boolean;
   /** Reads a cached block. Reads of adjacent blocks are merged into one system call. */
   read(hashes: Uint8Array, at: number, given: Given): void;
   /** Deletes the least recently used segments until `bytes` more fit within `bytesMax`. */
-  makeRoom(bytes: number, bytesMax: number): void;
+  evict(bytes: number, bytesMax: number): void;
   close(): void;
 };
 
-type Segment = { readonly name: string; fd: number | null; listed: number; usedAt: number };
+type Segment = { readonly name: string; fd: number | null; loadedBytes: number; usedAt: number };
 type Asked = {
   readonly hashes: Uint8Array;
   readonly at: number;
-  readonly place: CachePlace;
-  readonly given: Given;
+  readonly location: CachePlace;
+  readonly callback: Given;
 };
 
 export const RECORD_BYTES = HASH_BYTES + 8;
@@ -65,14 +65,14 @@ export function createSegments(folder: string, blake2b: Blake2b): Segments {
   }
 
   function learn(number: number, segment: Segment): void {
-    if (sizeOf(segment.name, "list") <= segment.listed) return;
+    if (sizeOf(segment.name, "list") <= segment.loadedBytes) return;
     const fd = openSync(fileOf(segment.name, "list"), "r");
     try {
-      const records = new Uint8Array(Math.max(0, fstatSync(fd).size - segment.listed));
-      const length = readSync(fd, records, 0, records.length, segment.listed);
+      const records = new Uint8Array(Math.max(0, fstatSync(fd).size - segment.loadedBytes));
+      const length = readSync(fd, records, 0, records.length, segment.loadedBytes);
       const view = new DataView(records.buffer);
       for (let at = 0; at + RECORD_BYTES <= length; at += RECORD_BYTES) {
-        segment.listed += RECORD_BYTES;
+        segment.loadedBytes += RECORD_BYTES;
         const place = {
           segment: number,
           offset: view.getUint32(at + HASH_BYTES, true),
@@ -100,21 +100,21 @@ export function createSegments(folder: string, blake2b: Blake2b): Segments {
 
   function readAsked(): void {
     const all = asked.toSorted(
-      (a, b) => a.place.segment - b.place.segment || a.place.offset - b.place.offset,
+      (a, b) => a.location.segment - b.location.segment || a.location.offset - b.location.offset,
     );
     asked = [];
     let run: Asked[] = [];
     let bytes = 0;
     for (const each of all) {
-      const last = run.at(-1)?.place;
-      const follows = last?.segment === each.place.segment && last.offset + last.length === each.place.offset;
-      if (!follows || bytes + each.place.length > READ_BYTES) {
+      const last = run.at(-1)?.location;
+      const follows = last?.segment === each.location.segment && last.offset + last.length === each.location.offset;
+      if (!follows || bytes + each.location.length > READ_BYTES) {
         readRun(run, bytes);
         run = [];
         bytes = 0;
       }
       run.push(each);
-      bytes += each.place.length;
+      bytes += each.location.length;
     }
     readRun(run, bytes);
   }
@@ -122,17 +122,17 @@ export function createSegments(folder: string, blake2b: Blake2b): Segments {
   function readRun(run: readonly Asked[], bytes: number): void {
     const [first] = run;
     if (first === undefined) return;
-    const fd = openedAt(first.place.segment);
+    const fd = openedAt(first.location.segment);
     if (fd === null) return giveAll(run, new Uint8Array());
     const buffer = Buffer.allocUnsafeSlow(bytes);
-    read(fd, buffer, 0, bytes, first.place.offset, (error, length) =>
+    read(fd, buffer, 0, bytes, first.location.offset, (error, length) =>
       giveAll(run, buffer.subarray(0, error === null ? length : 0)),
     );
   }
 
   function giveAll(run: readonly Asked[], bytes: Uint8Array): void {
     let from = 0;
-    for (const { hashes, at, place, given } of run) {
+    for (const { hashes, at, location: place, callback: given } of run) {
       const block = bytes.subarray(from, from + place.length);
       from += place.length;
       const isRight = block.length === place.length && isBlock(hashes, at, block);
@@ -145,7 +145,7 @@ export function createSegments(folder: string, blake2b: Blake2b): Segments {
     if (table.isVerified(hashes, at)) return true;
     blake2b(block, digest, 0);
     if (!equalBytes(digest, hashes.subarray(at, at + HASH_BYTES))) return false;
-    table.verified(hashes, at);
+    table.markVerified(hashes, at);
     return true;
   }
 
@@ -167,11 +167,11 @@ export function createSegments(folder: string, blake2b: Blake2b): Segments {
   }
 
   return {
-    look() {
+    rescan() {
       try {
         for (const name of names()) {
           const known = segments.findIndex((each) => each?.name === name);
-          const segment = segments[known] ?? { name, fd: null, listed: 0, usedAt: -Infinity };
+          const segment = segments[known] ?? { name, fd: null, loadedBytes: 0, usedAt: -Infinity };
           if (known < 0) segments.push(segment);
           learn(known < 0 ? segments.length - 1 : known, segment);
         }
@@ -184,9 +184,9 @@ export function createSegments(folder: string, blake2b: Blake2b): Segments {
       const place = table.find(hashes, at);
       if (place === null) return given(null);
       if (asked.length === 0) queueMicrotask(readAsked);
-      asked.push({ hashes, at, place, given });
+      asked.push({ hashes, at, location: place, callback: given });
     },
-    makeRoom(bytes, bytesMax) {
+    evict(bytes, bytesMax) {
       const all = names().map((name) => {
         const usedMs = statSync(fileOf(name, "list"), { throwIfNoEntry: false })?.mtimeMs ?? 0;
         return { name, usedMs, bytes: sizeOf(name, "list") + sizeOf(name, "data") };

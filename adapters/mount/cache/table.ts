@@ -8,7 +8,7 @@ export type CacheTable = {
   find(hashes: Uint8Array, at: number): CachePlace | null;
   /** Returns true if the cached block has already been verified against its hash. */
   isVerified(hashes: Uint8Array, at: number): boolean;
-  verified(hashes: Uint8Array, at: number): void;
+  markVerified(hashes: Uint8Array, at: number): void;
   /** Removes one block from the table. */
   remove(hashes: Uint8Array, at: number): void;
   removeSegment(segment: number): void;
@@ -107,7 +107,7 @@ export function createCacheTable(): CacheTable {
       return { segment: segments[record] ?? 0, offset: offsets[record] ?? 0, length: lengths[record] ?? 0 };
     },
     isVerified: (from, at) => checks[recordOf(from, at)] === 1,
-    verified(from, at) {
+    markVerified(from, at) {
       const record = recordOf(from, at);
       if (record >= 0) checks[record] = 1;
     },

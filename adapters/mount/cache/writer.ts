@@ -10,16 +10,16 @@ import { HASH_BYTES } from "./table.ts";
 export type CacheWriter = {
   put(hash: Uint8Array, bytes: Uint8Array): void;
   /** Resolves once all queued blocks have been written, or the write has failed. */
-  written(): Promise<void>;
+  flush(): Promise<void>;
   /** Writes the remaining blocks and closes the segment. This is synchronous unless a write is already in progress. */
   close(): Promise<void>;
 };
 
 export type WriterOptions = {
-  readonly folder: string;
+  readonly directory: string;
   readonly segmentBytes: number;
   /** Called before a new segment is created, to evict old ones. */
-  readonly makeRoom: () => void;
+  readonly evict: () => void;
 };
 
 type Put = { readonly hash: Uint8Array; readonly bytes: Uint8Array };
@@ -33,7 +33,7 @@ const REST_MS = 300_000; // Backoff after a write error.
 const writeParts = promisify(writev);
 const writeRecords = promisify(write);
 
-export function createCacheWriter({ folder, segmentBytes, makeRoom }: WriterOptions): CacheWriter {
+export function createCacheWriter({ directory: folder, segmentBytes, evict: makeRoom }: WriterOptions): CacheWriter {
   let segment: Segment | null = null;
   let waiting: Put[] = [];
   let waitingBytes = 0;
@@ -118,7 +118,7 @@ export function createCacheWriter({ folder, segmentBytes, makeRoom }: WriterOpti
         if (!isWriting) writing = writeAll();
       }, PART_MS).unref();
     },
-    written() {
+    flush() {
       if (!isWriting && waiting.length > 0) writing = writeAll();
       return writing;
     },

@@ -10,11 +10,11 @@ import { ANSWER_BYTES, DATA_BYTES_MAX, putAnswer } from "./protocol.ts";
 
 export type Channel = {
   /** Sends the response to a request: either its payload as consecutive buffers, or an errno with no payload. */
-  answer(request: number, errno: number, pieces: readonly Uint8Array[]): void;
+  respond(request: number, errno: number, pieces: readonly Uint8Array[]): void;
   /** Sends a FUSE notification, which informs Linux of a change that it did not make itself. */
   notify(notice: Buffer): Promise<void>;
   /**
-   * Call after an unmount. The channel calls `gone` once no requests remain, even if applications still have files
+   * Call after an unmount. The channel calls `onUnmounted` once no requests remain, even if applications still have files
    * open.
    */
   end(): void;
@@ -44,10 +44,10 @@ export type Receiver = {
   /** Returns true if a request is waiting for the network, in which case the channel must not block the event loop. */
   readonly isWaiting: () => boolean;
   /** Called once, when the directory has been unmounted. */
-  readonly gone: () => void;
+  readonly onUnmounted: () => void;
 };
 
-export function openChannel(fd: number, { handle, isWaiting, gone }: Receiver): Channel {
+export function openChannel(fd: number, { handle, isWaiting, onUnmounted: gone }: Receiver): Channel {
   const request = Buffer.allocUnsafeSlow(DATA_BYTES_MAX + 4_096);
   const head = Buffer.allocUnsafeSlow(ANSWER_BYTES);
   const entry = Buffer.alloc(8);
@@ -109,7 +109,7 @@ export function openChannel(fd: number, { handle, isWaiting, gone }: Receiver): 
      * directory. Errors are ignored, since Linux may already have forgotten the name.
      */
     notify: (notice) => new Promise((done) => void write.async(fd, notice, notice.length, () => done())),
-    answer(to, errno, pieces) {
+    respond(to, errno, pieces) {
       if (isGone) return; // The descriptor is closed, and its number may now belong to another file.
       // The caller stays blocked until it gets a response, so if Linux rejects ours, send an error instead.
       if (!send(to, errno, pieces)) send(to, EIO, []);

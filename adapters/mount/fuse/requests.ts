@@ -47,8 +47,8 @@ export type Requests = {
 
 export type RequestsOptions = {
   readonly files: FileSystem;
-  readonly sight: Sight;
-  readonly room: () => Room;
+  readonly defaults: Sight;
+  readonly usage: () => Room;
   /** A request fails after it has been pending for this long, whatever the cause. */
   readonly deadlineMs: number;
   /** Switches to a newer version immediately, if there is one. If null, we disable OPEN requests. */
@@ -86,11 +86,11 @@ const CHANGING: ReadonlySet<number> = new Set([
 const AGAIN_MS = 1_000;
 const DOTS = [".", ".."] as const;
 
-type Pending = { readonly since: number; readonly late: "ETIMEDOUT" | "EBUSY"; readonly thread: number };
+type Pending = { readonly since: number; readonly timeoutErrno: "ETIMEDOUT" | "EBUSY"; readonly thread: number };
 type Deferred = { readonly request: number; readonly bytes: Buffer };
 
 export function createRequests(channel: Channel, options: RequestsOptions): Requests {
-  const { files, sight, room, deadlineMs, catchUp, crashed } = options;
+  const { files, defaults: sight, usage: room, deadlineMs, catchUp, crashed } = options;
   const into = Buffer.alloc(DATA_BYTES_MAX);
   /** Requests that are awaiting a response, by request ID. */
   const pending = new Map<number, Pending>();
@@ -106,23 +106,23 @@ export function createRequests(channel: Channel, options: RequestsOptions): Requ
   });
 
   const reply = (request: number, bytes: number): void =>
-    channel.answer(request, 0, bytes === 0 ? [] : [into.subarray(0, bytes)]);
+    channel.respond(request, 0, bytes === 0 ? [] : [into.subarray(0, bytes)]);
 
   function refuse(request: number, error: unknown): void {
     const name = osErrorName(error);
     const number = name === null || RESERVED_ERRORS.has(name) ? undefined : errnoNumber(name);
-    channel.answer(request, number ?? ERRNO.EIO, []);
+    channel.respond(request, number ?? ERRNO.EIO, []);
     if (name === null) crashed(error);
   }
 
-  function wait(request: number, bytes: Buffer, late: Pending["late"]): void {
-    pending.set(request, { since: performance.now(), late, thread: bytes.readUInt32LE(THREAD_AT) });
+  function wait(request: number, bytes: Buffer, late: Pending["timeoutErrno"]): void {
+    pending.set(request, { since: performance.now(), timeoutErrno: late, thread: bytes.readUInt32LE(THREAD_AT) });
     expiring ??= setInterval(expire, 1_000).unref();
   }
 
   function expire(): void {
     const before = performance.now() - deadlineMs;
-    for (const [request, { since, late }] of pending) if (since < before) end(request, late);
+    for (const [request, { since, timeoutErrno: late }] of pending) if (since < before) end(request, late);
     if (pending.size > 0 || expiring === null) return;
     clearInterval(expiring);
     expiring = null;
@@ -130,16 +130,16 @@ export function createRequests(channel: Channel, options: RequestsOptions): Requ
 
   /** Fails a pending request. A result that arrives later is discarded. */
   function end(request: number, errno: keyof typeof ERRNO): void {
-    if (pending.delete(request)) channel.answer(request, ERRNO[errno], []);
+    if (pending.delete(request)) channel.respond(request, ERRNO[errno], []);
     deferred = deferred?.filter((each) => each.request !== request) ?? null;
   }
 
   function give(request: number, bytes: Buffer, answer: Answer<readonly Uint8Array[]>): void {
-    if (!(answer instanceof Promise)) return channel.answer(request, 0, answer);
+    if (!(answer instanceof Promise)) return channel.respond(request, 0, answer);
     wait(request, bytes, "ETIMEDOUT");
     answer.then(
       (pieces) => {
-        if (pending.delete(request)) channel.answer(request, 0, pieces);
+        if (pending.delete(request)) channel.respond(request, 0, pieces);
       },
       (error: unknown) => {
         if (pending.delete(request)) refuse(request, error);
@@ -183,7 +183,7 @@ export function createRequests(channel: Channel, options: RequestsOptions): Requ
   }
 
   function replyEntry(request: number, own: Attributes): void {
-    files.learnt(own.ino);
+    files.recordLookup(own.ino);
     putEntry(into, 0, own, sight);
     reply(request, ENTRY_BYTES);
   }
@@ -217,7 +217,7 @@ export function createRequests(channel: Channel, options: RequestsOptions): Requ
       const { ino, kind } = listed?.attributes ?? { ino: directory, kind: "directory" as const };
       if (withAttributes) {
         if (listed !== undefined) {
-          files.learnt(ino);
+          files.recordLookup(ino);
           putEntry(into, at, listed.attributes, sight);
         } else into.fill(0, at, at + ENTRY_BYTES);
         at += ENTRY_BYTES;
@@ -306,20 +306,20 @@ export function createRequests(channel: Channel, options: RequestsOptions): Requ
       case OP.lookup:
         return find(request, ino, namesIn(bytes, at, bytes.length)[0] ?? ("" as ByteString));
       case OP.forget:
-        return files.forgotten(ino, number64(bytes, at));
+        return files.forget(ino, number64(bytes, at));
       case OP.batchForget:
         for (let from = at + 8, left = bytes.readUInt32LE(at); left > 0; left--, from += 16)
-          files.forgotten(number64(bytes, from), number64(bytes, from + 8));
+          files.forget(number64(bytes, from), number64(bytes, from + 8));
         return;
       case OP.getattr:
         return attributes(request, ino);
       case OP.readlink:
-        return channel.answer(request, 0, [bytesOf(files.targetOf(ino))]);
+        return channel.respond(request, 0, [bytesOf(files.targetOf(ino))]);
       case OP.read:
         return give(request, bytes, readOnce(ino, number64(bytes, at + 8), bytes.readUInt32LE(at + 16)));
       case OP.open:
         // ENOSYS makes Linux stop sending OPEN for all files.
-        if (catchUp === null) return channel.answer(request, ERRNO.ENOSYS, []);
+        if (catchUp === null) return channel.respond(request, ERRNO.ENOSYS, []);
         return give(request, bytes, openFile(ino, catchUp));
       case OP.release:
         return reply(request, 0);
@@ -352,7 +352,7 @@ export function createRequests(channel: Channel, options: RequestsOptions): Requ
       case OP.destroy:
         return reply(request, 0);
       default: // ENOSYS makes Linux stop sending optional operations such as FLUSH.
-        return channel.answer(request, ERRNO.ENOSYS, []);
+        return channel.respond(request, ERRNO.ENOSYS, []);
     }
   }
 

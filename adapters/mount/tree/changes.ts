@@ -62,10 +62,10 @@ export function createChanges(nodes: Nodes, store: Store, forgot: (node: Node) =
 
   type Fresh = {
     readonly ino: Ino;
-    readonly known: 0;
+    readonly lookupCount: 0;
     readonly parent: null;
     name: ByteString;
-    others: readonly Place[];
+    otherLinks: readonly Place[];
     modifiedNs: bigint;
     isReplaced: boolean;
   };
@@ -79,22 +79,22 @@ export function createChanges(nodes: Nodes, store: Store, forgot: (node: Node) =
     const directory = directoryForNew(ino, name);
     const at = now();
     const fresh: Fresh = {
-      ino: nodes.next,
-      known: 0,
+      ino: nodes.nextIno,
+      lookupCount: 0,
       parent: null,
       name,
-      others: NO_PLACES,
+      otherLinks: NO_PLACES,
       modifiedNs: at,
       isReplaced: false,
     };
     const [node, change] = make(fresh, pathIn(directory, name), at);
     if (node.kind === "directory") checkPlace(nodes, directory, name, node);
-    store.note(change);
-    nodes.next += 1;
+    store.append(change);
+    nodes.nextIno += 1;
     nodes.all.set(node.ino, node);
     attach(node, { parent: directory, name }, at);
-    store.tidy(false);
-    return attributesOf(nodes.shown, node);
+    store.reclaimSpace(false);
+    return attributesOf(nodes.mounted, node);
   }
 
   function remove(ino: Ino, name: ByteString, check: (node: Node) => void): void {
@@ -103,9 +103,9 @@ export function createChanges(nodes: Nodes, store: Store, forgot: (node: Node) =
     if (node === null) throw new ErrnoError("ENOENT");
     check(node);
     const at = now();
-    store.note({ kind: "remove", path: pathIn(directory, name), at });
+    store.append({ kind: "remove", path: pathIn(directory, name), at });
     leave(node, { parent: directory, name }, at);
-    store.tidy(false);
+    store.reclaimSpace(false);
   }
 
   const hasNames = (directory: Node): boolean => list(nodes, directory).length > 0;
@@ -114,13 +114,13 @@ export function createChanges(nodes: Nodes, store: Store, forgot: (node: Node) =
     ...createContentChanges(nodes, store),
     createFile: (directory, name, mode) =>
       create(directory, name, (fresh, path) => {
-        const local: Local = { data: store.withRoom(() => data.create()), pieces: [] };
+        const local: Local = { data: store.retryIfDiskFull(() => data.create()), pieces: [] };
         const file: FileNode = { ...fresh, kind: "file", mode, size: 0, base: null, local };
         return [file, lineOfFile(file, path, local)];
       }),
     createDirectory: (directory, name, mode) =>
       create(directory, name, (fresh, path, at) => [
-        { ...fresh, kind: "directory", mode, base: -1, own: new Map<ByteString, Node | null>() },
+        { ...fresh, kind: "directory", mode, base: -1, overrides: new Map<ByteString, Node | null>() },
         { kind: "directory", path, base: -1, mode, at },
       ]),
     createLink(directory, name, target) {
@@ -138,9 +138,9 @@ export function createChanges(nodes: Nodes, store: Store, forgot: (node: Node) =
       if (node.parent === null) throw new ErrnoError("ENOENT");
       const at = now();
       const path = pathIn(node.parent, node.name);
-      store.note({ kind: "name", path, to: pathIn(directory, name), at });
+      store.append({ kind: "name", path, to: pathIn(directory, name), at });
       attach(node, { parent: directory, name }, at);
-      return attributesOf(nodes.shown, node);
+      return attributesOf(nodes.mounted, node);
     },
     removeFile: (directory, name) =>
       remove(directory, name, (node) => {
@@ -172,7 +172,7 @@ export function createChanges(nodes: Nodes, store: Store, forgot: (node: Node) =
       if (isExchange) checkPlace(nodes, source, from.name, there);
       const at = now();
       const [path, end] = [pathIn(source, from.name), pathIn(target, to.name)];
-      store.note({ kind: "rename", path, to: end, isExchange, at });
+      store.append({ kind: "rename", path, to: end, isExchange, at });
       const [left, taken] = [
         { parent: source, name: from.name },
         { parent: target, name: to.name },
@@ -183,8 +183,8 @@ export function createChanges(nodes: Nodes, store: Store, forgot: (node: Node) =
         attach(there, left, at);
       } else if (there !== null) leave(there, taken, at);
       attach(node, taken, at);
-      if (there !== null && node.kind === "file" && node.local !== null) data.replaces(node.local.data);
-      store.tidy(false);
+      if (there !== null && node.kind === "file" && node.local !== null) data.markReplacing(node.local.data);
+      store.reclaimSpace(false);
     },
   };
 }

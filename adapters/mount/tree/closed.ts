@@ -14,7 +14,7 @@ export function closedPaths(nodes: Nodes): readonly ByteString[] {
 
   /** @param isHidden  true if other users cannot enter this directory */
   function look(directory: DirectoryNode, isHidden: boolean): void {
-    for (const [name, node] of [...directory.own].toSorted(([a], [b]) => (a < b ? -1 : 1))) {
+    for (const [name, node] of [...directory.overrides].toSorted(([a], [b]) => (a < b ? -1 : 1))) {
       if (node === null) continue;
       const isHere = isHidden || isClosed(node.kind, node.mode);
       if (isHere && hasNewContent(nodes, node, { parent: directory, name }))
@@ -31,7 +31,7 @@ export function closedPaths(nodes: Nodes): readonly ByteString[] {
  * Returns false for an entry that was only renamed or had its mode changed, because its content is already public on
  * the servers.
  */
-function hasNewContent({ shown }: Nodes, node: Node, place: Place): boolean {
+function hasNewContent({ mounted: shown }: Nodes, node: Node, place: Place): boolean {
   if (node.kind === "directory") return node.base < 0;
   return node.kind === "file" ? node.local !== null : !isOfVersion(shown, node, place);
 }

@@ -33,14 +33,14 @@ export function createContentChanges(nodes: Nodes, store: Store): ContentChanges
 
   /** Throws EFBIG if a file of this size would not fit in an index. */
   function checkSize(size: number): void {
-    if (size > BLOCKS_MAX * nodes.shown.index.blockBytes) throw new ErrnoError("EFBIG");
+    if (size > BLOCKS_MAX * nodes.mounted.index.blockBytes) throw new ErrnoError("EFBIG");
   }
 
   function localOf(file: FileNode): Local {
     if (file.local !== null) return file.local;
-    const local: Local = { data: store.withRoom(() => data.create()), pieces: [] };
+    const local: Local = { data: store.retryIfDiskFull(() => data.create()), pieces: [] };
     try {
-      if (file.parent !== null) store.note(lineOfFile(file, pathIn(file.parent, file.name), local));
+      if (file.parent !== null) store.append(lineOfFile(file, pathIn(file.parent, file.name), local));
     } catch (error) {
       data.drop(local.data, 0);
       throw error;
@@ -66,18 +66,18 @@ export function createContentChanges(nodes: Nodes, store: Store): ContentChanges
       if (offset > end) {
         // The gap holds no data from the version, so extend the range over it. The hole in the data file reads as
         // zeros.
-        data.cut(number, end);
+        data.truncate(number, end);
         piece.from = end;
       }
       // Write new bytes before overwriting existing ones, so that ENOSPC leaves the existing data intact.
       const parts = partsOf(pieces, offset, piece.to);
       for (const isLocal of [false, true])
         for (const { from, to } of parts.filter((part) => part.isLocal === isLocal))
-          store.withRoom(() => data.write(number, from, bytes.subarray(from - offset, to - offset)));
+          store.retryIfDiskFull(() => data.write(number, from, bytes.subarray(from - offset, to - offset)));
       const at = now();
-      if (file.parent !== null) store.note({ kind: "write", data: number, ...piece, at });
+      if (file.parent !== null) store.append({ kind: "write", data: number, ...piece, at });
       putWritten(file, piece.from, piece.to, at);
-      store.tidy(false);
+      store.reclaimSpace(false);
     },
     resize(ino, size) {
       const file = fileOf(ino);
@@ -85,23 +85,23 @@ export function createContentChanges(nodes: Nodes, store: Store): ContentChanges
       checkSize(size);
       const { data: number } = localOf(file);
       const at = now();
-      if (file.parent !== null) store.note({ kind: "resize", data: number, size, at });
+      if (file.parent !== null) store.append({ kind: "resize", data: number, size, at });
       const isShorter = size < file.size;
       putSize(file, size, at);
-      if (isShorter) data.cut(number, size);
-      store.tidy(false);
+      if (isShorter) data.truncate(number, size);
+      store.reclaimSpace(false);
     },
     setMode(ino, mode) {
       const node = changeable(ino);
       if (node.kind === "link" || node.mode === mode) return;
       const path = pathOf(node);
-      if (path !== null) store.note({ kind: "mode", path, mode, at: node.modifiedNs });
+      if (path !== null) store.append({ kind: "mode", path, mode, at: node.modifiedNs });
       node.mode = mode;
     },
     setModified(ino, modifiedNs) {
       const node = changeable(ino);
       const path = pathOf(node);
-      if (path !== null) store.note({ kind: "time", path, at: modifiedNs });
+      if (path !== null) store.append({ kind: "time", path, at: modifiedNs });
       node.modifiedNs = modifiedNs;
     },
     sync(ino) {

@@ -31,7 +31,7 @@ export function readFile(
       continue;
     }
     const baseEnd = Math.max(from, Math.min(to, base?.size ?? 0));
-    if (base !== null && baseEnd > from) answers.push(readEntry(base.shown, base.entry, from, baseEnd));
+    if (base !== null && baseEnd > from) answers.push(readEntry(base.mounted, base.entry, from, baseEnd));
     if (to > baseEnd) answers.push([new Uint8Array(to - baseEnd)]);
   }
   const [only] = answers;

@@ -19,7 +19,7 @@ export type DataFiles = {
   read(data: number, from: number, to: number): Uint8Array;
   write(data: number, offset: number, bytes: Uint8Array): void;
   /** Truncates a data file if it is longer than `size`. */
-  cut(data: number, size: number): void;
+  truncate(data: number, size: number): void;
   /**
    * Syncs one data file, all of them, or (with null) only those that must be durable before the journal. Call this
    * before syncing the journal.
@@ -29,11 +29,11 @@ export type DataFiles = {
    * Records that this file was renamed over another, so its data must be synced before the journal. Many applications
    * save this way without an fsync, and expect either the old or the new content after a power failure.
    */
-  replaces(data: number): void;
+  markReplacing(data: number): void;
   /** Marks a data file for deletion by the next `sweep`. */
   drop(data: number, bytes: number): void;
   /** True if enough files or bytes are marked for deletion that a sweep is due. */
-  readonly isFull: boolean;
+  readonly needsSweep: boolean;
   /** Deletes the marked files, and returns false if there were none. Call this only after syncing the journal. */
   sweep(): boolean;
   /** Deletes every data file that is not in `needed`. Call this only after syncing the journal. */
@@ -133,7 +133,7 @@ export function openDataFiles(changes: string): DataFiles {
       unsynced.add(data);
       writeAll(fileOf(data), offset, bytes);
     },
-    cut(data, size) {
+    truncate(data, size) {
       const file = fileOf(data);
       if (syscall(() => fs.fstatSync(file)).size > size) syscall(() => fs.ftruncateSync(file, size));
     },
@@ -144,7 +144,7 @@ export function openDataFiles(changes: string): DataFiles {
       if (hasNew) syscall(() => syncFolder(folder));
       hasNew = false;
     },
-    replaces(data) {
+    markReplacing(data) {
       if (unsynced.has(data)) replacing.add(data);
     },
     drop(data, bytes) {
@@ -152,7 +152,7 @@ export function openDataFiles(changes: string): DataFiles {
       dropped.add(data);
       droppedBytes += bytes;
     },
-    get isFull() {
+    get needsSweep() {
       return dropped.size > DROPPED_MAX || droppedBytes > DROPPED_BYTES_MAX;
     },
     sweep() {

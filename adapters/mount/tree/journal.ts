@@ -23,7 +23,7 @@ export type Journal = {
   /** @param frees  true if the change frees disk space, which allows it to use the preallocated reserve */
   append(change: Change, frees?: boolean): void;
   /** True if compacting the journal would save a significant amount of space. */
-  readonly isLong: boolean;
+  readonly needsCompaction: boolean;
   /**
    * False while a power failure could restore the journal from before the last rewrite, which still needs its data
    * files.
@@ -142,7 +142,7 @@ export function openJournal(folder: string, bytes: number): Journal {
       put(start, lineOfChange(whole), false);
       last = { start, change: whole };
     },
-    get isLong() {
+    get needsCompaction() {
       return end > Math.max(REWRITE_BYTES_MIN, REWRITE_TIMES * rewrittenBytes);
     },
     get isRenameDurable() {

@@ -7,7 +7,7 @@ import { type Node, type Nodes, type Shown, targetOfEntry } from "./nodes.ts";
 
 export function learn(nodes: Nodes, ino: Ino): void {
   const node = nodes.all.get(ino);
-  if (node !== undefined) node.known += 1;
+  if (node !== undefined) node.lookupCount += 1;
   else count(nodes, ino, 1);
 }
 
@@ -18,7 +18,7 @@ export function forget(nodes: Nodes, ino: Ino, times: number): Node | null {
     count(nodes, ino, -times);
     return null;
   }
-  node.known -= times;
+  node.lookupCount -= times;
   return dropUnknown(nodes, node);
 }
 
@@ -27,13 +27,13 @@ export function forget(nodes: Nodes, ino: Ino, times: number): Node | null {
  * release its data.
  */
 export function dropUnknown(nodes: Nodes, node: Node): Node | null {
-  if (node.known > 0 || node === nodes.root) return null;
+  if (node.lookupCount > 0 || node === nodes.root) return null;
   const { parent } = node;
-  if (parent !== null && !isUntouched(nodes.shown, node)) return null;
+  if (parent !== null && !isUntouched(nodes.mounted, node)) return null;
   nodes.all.delete(node.ino);
   if (node.kind === "directory" && nodes.byBase.get(node.base) === node) nodes.byBase.delete(node.base);
   if (parent === null) return node;
-  parent.own.delete(node.name);
+  parent.overrides.delete(node.name);
   dropUnknown(nodes, parent);
   return null;
 }
@@ -52,14 +52,14 @@ export function isOfVersion(shown: Shown, node: Node, { parent, name }: AnyPlace
   const kind = kindOf(shown.index, entry);
   if (node.kind === "link") return kind === KIND_LINK && targetOfEntry(shown, entry) === node.target;
   const { base, local, mode } = node;
-  const isWhole = base?.shown === shown && base.entry === entry && base.size === sizeOf(shown.index, entry);
+  const isWhole = base?.mounted === shown && base.entry === entry && base.size === sizeOf(shown.index, entry);
   return isWhole && local === null && isExecutable(mode) === (kind === KIND_EXECUTABLE);
 }
 
 /** Returns true if the node differs in no way from the version's entry, so it can be dropped. */
 function isUntouched(shown: Shown, node: Node): boolean {
-  if (node.kind === "directory" && node.own.size > 0) return false;
-  if (node.others.length > 0) return false;
+  if (node.kind === "directory" && node.overrides.size > 0) return false;
+  if (node.otherLinks.length > 0) return false;
   if (!isOfVersion(shown, node)) return false;
   return hasTimeAndMode(shown, node);
 }
@@ -74,7 +74,7 @@ export function hasTimeAndMode(
   return node.modifiedNs === modified[entry] && node.mode === modeOfKind(kindOf(index, entry));
 }
 
-function count({ shown, known }: Nodes, ino: Ino, times: number): void {
-  const entry = ino - shown.first;
+function count({ mounted: shown, lookupCounts: known }: Nodes, ino: Ino, times: number): void {
+  const entry = ino - shown.firstIno;
   if (entry > 0 && entry < known.length) known[entry] = Math.max(0, (known[entry] ?? 0) + times);
 }

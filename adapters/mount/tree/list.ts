@@ -7,10 +7,10 @@ import { directoryOfEntry, type Node, type Nodes } from "./nodes.ts";
 
 export type Found = { readonly name: ByteString; readonly found: Node | number };
 
-export function list({ shown }: Nodes, directory: Node | number): readonly Found[] {
+export function list({ mounted: shown }: Nodes, directory: Node | number): readonly Found[] {
   if (typeof directory === "number") return shown.names.list(directoryOfEntry(shown, directory));
   if (directory.kind !== "directory") throw new ErrnoError("ENOTDIR");
-  const { base, own } = directory;
+  const { base, overrides: own } = directory;
   const names = base < 0 ? [] : shown.names.list(base);
   if (own.size === 0) return names;
   const all: Found[] = [];

@@ -39,7 +39,7 @@ export type Outdated = {
  * The numbers of the directory at one path in the new version (`next`) and in the uploaded tree (`own`), or -1 if
  * absent.
  */
-type Bases = { readonly next: number; readonly own: number };
+type Bases = { readonly next: number; readonly uploaded: number };
 
 /**
  * @param uploaded the tree as we uploaded it, whose changes the new version contains, possibly merged with others; null
@@ -51,7 +51,7 @@ export function moveOn(nodes: Nodes, shown: Shown, uploaded: IndexBody | null): 
   const { index } = shown;
   // Usually nothing was merged, so the two trees are equal and can share one name table.
   const own = uploaded === null || isSameTree(uploaded, index) ? shown.names : createNames(uploaded);
-  for (let entry = 1; entry < nodes.known.length; entry++) if (nodes.known[entry] !== 0) nodeOf(nodes, entry);
+  for (let entry = 1; entry < nodes.lookupCounts.length; entry++) if (nodes.lookupCounts[entry] !== 0) nodeOf(nodes, entry);
   nodes.byBase = new Map();
   /**
    * Files that had several hard links. The inode keeps the first matching name, and the other names become separate
@@ -68,7 +68,7 @@ export function moveOn(nodes: Nodes, shown: Shown, uploaded: IndexBody | null): 
     if (kind === KIND_DIRECTORY || kind === KIND_LINK || size !== sizeOf(index, entry)) return false;
     if (local !== null)
       return uploaded !== null && ownEntry >= 0 && hasSameBytes(uploaded, ownEntry, index, entry);
-    return base !== null && base.size === size && hasSameBytes(base.shown.index, base.entry, index, entry);
+    return base !== null && base.size === size && hasSameBytes(base.mounted.index, base.entry, index, entry);
   }
 
   /** Advances a directory's mtime, because Linux rereads a listing only if the mtime has changed. */
@@ -80,8 +80,8 @@ export function moveOn(nodes: Nodes, shown: Shown, uploaded: IndexBody | null): 
 
   function keep(node: Node, entry: number, bases: Bases): void {
     node.isReplaced = false;
-    if (node.others.length > 0) parted.add(node);
-    node.others = NO_PLACES;
+    if (node.otherLinks.length > 0) parted.add(node);
+    node.otherLinks = NO_PLACES;
     const isOurs = uploaded !== null && (node.kind !== "directory" || hasSameNames(own, shown.names, bases));
     if (isOurs) shown.modified[entry] = node.modifiedNs;
     else if (node.kind === "directory") renewTime(node, entry);
@@ -89,22 +89,22 @@ export function moveOn(nodes: Nodes, shown: Shown, uploaded: IndexBody | null): 
     node.mode = modeOfKind(kindOf(index, entry));
     if (node.kind === "file") {
       node.local = null;
-      node.base = { shown, entry, size: node.size };
+      node.base = { mounted: shown, entry, size: node.size };
     }
     if (node.kind === "directory") node.base = bases.next;
   }
 
   function leave(node: Node, directory: Ino, name: ByteString): void {
-    if (node.known > 0) names.push({ directory, name });
+    if (node.lookupCount > 0) names.push({ directory, name });
     if (parted.has(node)) return;
     node.parent = null;
     node.isReplaced = true;
     if (node.kind === "directory") node.base = -1;
   }
 
-  function moveNames(directory: DirectoryNode, { next, own: ownBase }: Bases): void {
-    const before = [...directory.own];
-    directory.own.clear();
+  function moveNames(directory: DirectoryNode, { next, uploaded: ownBase }: Bases): void {
+    const before = [...directory.overrides];
+    directory.overrides.clear();
     for (const [name, node] of before) {
       if (node === null) continue;
       const entry = next < 0 ? -1 : shown.names.find(next, name);
@@ -114,34 +114,34 @@ export function moveOn(nodes: Nodes, shown: Shown, uploaded: IndexBody | null): 
       if (fits && !isKept && uploaded !== null) shown.modified[entry] = node.modifiedNs;
       const inner = {
         next: isKept ? directoryAt(index, entry) : -1,
-        own: ownEntry < 0 ? -1 : directoryAt(uploaded ?? index, ownEntry),
+        uploaded: ownEntry < 0 ? -1 : directoryAt(uploaded ?? index, ownEntry),
       };
       if (node.kind === "directory") moveNames(node, inner);
       if (isKept) {
         keep(node, entry, inner);
         [node.parent, node.name] = [directory, name];
       } else leave(node, directory.ino, name);
-      const hasNodes = node.kind === "directory" && node.own.size > 0;
-      if (node.known <= 0 && !hasNodes) nodes.all.delete(node.ino);
+      const hasNodes = node.kind === "directory" && node.overrides.size > 0;
+      if (node.lookupCount <= 0 && !hasNodes) nodes.all.delete(node.ino);
       else if (isKept) stay(directory, node);
     }
   }
 
   function stay(directory: DirectoryNode, node: Node): void {
-    directory.own.set(node.name, node);
+    directory.overrides.set(node.name, node);
     if (node.kind !== "directory") return;
     nodes.byBase.set(node.base, node);
     directories.push(node.ino);
   }
 
-  const top = { next: 0, own: 0 };
+  const top = { next: 0, uploaded: 0 };
   moveNames(nodes.root, top);
   keep(nodes.root, 0, top);
   nodes.byBase.set(0, nodes.root);
   directories.push(nodes.root.ino);
-  nodes.shown = shown;
-  nodes.known = new Uint32Array(index.entryCount);
-  nodes.next = shown.first + index.entryCount;
+  nodes.mounted = shown;
+  nodes.lookupCounts = new Uint32Array(index.entryCount);
+  nodes.nextIno = shown.firstIno + index.entryCount;
   return { names, directories };
 }
 
@@ -150,7 +150,7 @@ function directoryAt(index: IndexBody, entry: number): number {
   return kindOf(index, entry) === KIND_DIRECTORY ? (index.directoryOf[entry] ?? -1) : -1;
 }
 
-function hasSameNames(uploaded: Names, names: Names, { next, own }: Bases): boolean {
+function hasSameNames(uploaded: Names, names: Names, { next, uploaded: own }: Bases): boolean {
   if (uploaded === names) return true;
   if (own < 0) return false;
   const [before, after] = [uploaded.list(own), names.list(next)];

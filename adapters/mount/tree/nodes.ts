@@ -23,8 +23,8 @@ export type Shown = {
   readonly names: Names;
   /** The source of the version's blocks, or null if only its index is needed. */
   readonly version: Version | null;
-  /** Entry N has the inode number `first` + N, except for the root, which always has `ROOT`. */
-  readonly first: Ino;
+  /** Entry N has the inode number `firstIno` + N, except for the root, which always has `ROOT`. */
+  readonly firstIno: Ino;
   /** The mtime of each entry, in nanoseconds since the Unix epoch. */
   readonly modified: BigInt64Array;
 };
@@ -35,12 +35,12 @@ export type Place = { readonly parent: DirectoryNode; readonly name: ByteString 
 type Common = {
   readonly ino: Ino;
   /** The FUSE lookup count. */
-  known: number;
+  lookupCount: number;
   /** Null for the root, and for a node that has been unlinked. */
   parent: DirectoryNode | null;
   name: ByteString;
   /** The node's other hard links, besides `parent` and `name`. */
-  others: readonly Place[];
+  otherLinks: readonly Place[];
   /** Permission bits. They last only until the changes are uploaded. */
   mode: number;
   modifiedNs: bigint;
@@ -52,7 +52,7 @@ export type DirectoryNode = Common & {
   /** The directory in the mounted version whose entries this directory inherits, or -1 for none. */
   base: number;
   /** Child nodes, which override the inherited entries. A null value hides an inherited entry that was removed. */
-  readonly own: Map<ByteString, Node | null>;
+  readonly overrides: Map<ByteString, Node | null>;
 };
 export type FileNode = Common & {
   readonly kind: "file";
@@ -61,7 +61,7 @@ export type FileNode = Common & {
    * The version's file that supplies all bytes that are not local. Only its first `size` bytes apply, and later bytes
    * read as zeros.
    */
-  base: { readonly shown: Shown; readonly entry: number; readonly size: number } | null;
+  base: { readonly mounted: Shown; readonly entry: number; readonly size: number } | null;
   local: Local | null;
 };
 /** A file's locally written data: the number of its data file, and the valid byte ranges in it. */
@@ -70,15 +70,15 @@ export type LinkNode = Common & { readonly kind: "link"; readonly target: ByteSt
 export type Node = DirectoryNode | FileNode | LinkNode;
 
 export type Nodes = {
-  shown: Shown;
+  mounted: Shown;
   root: DirectoryNode;
   readonly all: Map<Ino, Node>;
   /** Directory nodes, keyed by their `base` directory in the mounted version. */
   byBase: Map<number, DirectoryNode>;
   /** The FUSE lookup count of each index entry that has no node. */
-  known: Uint32Array;
+  lookupCounts: Uint32Array;
   /** The next unused inode number. */
-  next: Ino;
+  nextIno: Ino;
 };
 
 /** A shared empty array, since very few files have additional hard links. */
@@ -90,30 +90,30 @@ export function showing(
   first: Ino,
   modified: BigInt64Array,
 ): Shown {
-  return { index, names: createNames(index), version, first, modified };
+  return { index, names: createNames(index), version, firstIno: first, modified };
 }
 
 export function createNodes(shown: Shown): Nodes {
   const root: DirectoryNode = {
     kind: "directory",
     ino: ROOT,
-    known: 1, // The root is never freed.
+    lookupCount: 1, // The root is never freed.
     parent: null,
     name: "" as ByteString,
-    others: NO_PLACES,
+    otherLinks: NO_PLACES,
     mode: DIRECTORY_MODE,
     modifiedNs: shown.modified[0] ?? 0n,
     isReplaced: false,
     base: 0,
-    own: new Map(),
+    overrides: new Map(),
   };
   return {
-    shown,
+    mounted: shown,
     root,
     all: new Map([[ROOT, root]]),
     byBase: new Map([[0, root]]),
-    known: new Uint32Array(shown.index.entryCount),
-    next: shown.first + shown.index.entryCount,
+    lookupCounts: new Uint32Array(shown.index.entryCount),
+    nextIno: shown.firstIno + shown.index.entryCount,
   };
 }
 
@@ -121,22 +121,22 @@ export function createNodes(shown: Shown): Nodes {
 export function withNumber(nodes: Nodes, ino: Ino): Node | number {
   const node = nodes.all.get(ino);
   if (node !== undefined) return node;
-  const entry = ino - nodes.shown.first;
-  if (entry <= 0 || entry >= nodes.shown.index.entryCount) throw new ErrnoError("ENOENT");
+  const entry = ino - nodes.mounted.firstIno;
+  if (entry <= 0 || entry >= nodes.mounted.index.entryCount) throw new ErrnoError("ENOENT");
   return entry;
 }
 
 /** Looks up a name in a directory. Returns a node, an index entry, or null if there is no such name. */
 export function childOf(nodes: Nodes, directory: Node | number, name: ByteString): Node | number | null {
   let base: number;
-  if (typeof directory === "number") base = directoryOfEntry(nodes.shown, directory);
+  if (typeof directory === "number") base = directoryOfEntry(nodes.mounted, directory);
   else {
     if (directory.kind !== "directory") throw new ErrnoError("ENOTDIR");
-    const own = directory.own.get(name);
+    const own = directory.overrides.get(name);
     if (own !== undefined) return own;
     ({ base } = directory);
   }
-  const entry = base < 0 ? -1 : nodes.shown.names.find(base, name);
+  const entry = base < 0 ? -1 : nodes.mounted.names.find(base, name);
   return entry < 0 ? null : entry;
 }
 
@@ -154,7 +154,7 @@ export function attributesOf(shown: Shown, of: Node | number): Attributes {
     const kind = kindOf(shown.index, of);
     const size = kind === KIND_LINK ? targetBytes(shown.index, of) : sizeOf(shown.index, of);
     return {
-      ino: shown.first + of,
+      ino: shown.firstIno + of,
       kind: kind === KIND_DIRECTORY ? "directory" : kind === KIND_LINK ? "link" : "file",
       size,
       stored: size,
@@ -165,7 +165,7 @@ export function attributesOf(shown: Shown, of: Node | number): Attributes {
   }
   const { ino, kind, mode, modifiedNs } = of;
   const size = kind === "file" ? of.size : kind === "link" ? of.target.length : 0;
-  const names = kind === "directory" ? 1 : of.parent === null ? 0 : 1 + of.others.length;
+  const names = kind === "directory" ? 1 : of.parent === null ? 0 : 1 + of.otherLinks.length;
   const stored = kind === "file" ? storedBytes(of) : size;
   return { ino, kind, size, stored, mode, names, modifiedNs };
 }
@@ -181,7 +181,7 @@ function targetBytes({ targetStarts }: PackedIndex, entry: number): number {
 /** Returns the node for an entry, creating it and its ancestors if necessary. */
 export function nodeOf(nodes: Nodes, of: Node | number): Node {
   if (typeof of !== "number") return of;
-  const { shown } = nodes;
+  const { mounted: shown } = nodes;
   const { names, index } = shown;
   const own = index.directoryOf[of] ?? 0;
   const isDirectory = kindOf(index, of) === KIND_DIRECTORY;
@@ -190,10 +190,10 @@ export function nodeOf(nodes: Nodes, of: Node | number): Node {
   assert(parent.kind === "directory", "a parent node is a directory");
   const name = names.nameOf(of);
   // The entry was removed, and Linux has already forgotten it.
-  if (parent.own.has(name)) throw new ErrnoError("ENOENT");
-  const node = newNode(shown, of, parent, name, nodes.known[of] ?? 0);
-  nodes.known[of] = 0;
-  parent.own.set(name, node);
+  if (parent.overrides.has(name)) throw new ErrnoError("ENOENT");
+  const node = newNode(shown, of, parent, name, nodes.lookupCounts[of] ?? 0);
+  nodes.lookupCounts[of] = 0;
+  parent.overrides.set(name, node);
   nodes.all.set(node.ino, node);
   if (node.kind === "directory") nodes.byBase.set(own, node);
   return node;
@@ -206,7 +206,7 @@ export function nodeOf(nodes: Nodes, of: Node | number): Node {
 function newNode(shown: Shown, entry: number, parent: DirectoryNode, name: ByteString, known: number): Node {
   const { index } = shown;
   const kind = kindOf(index, entry);
-  const ino = shown.first + entry;
+  const ino = shown.firstIno + entry;
   const modifiedNs = shown.modified[entry] ?? 0n;
   const mode = modeOfKind(kind);
   const others = NO_PLACES;
@@ -216,39 +216,39 @@ function newNode(shown: Shown, entry: number, parent: DirectoryNode, name: ByteS
     return {
       kind: "directory",
       ino,
-      known,
+      lookupCount: known,
       parent,
       name,
-      others,
+      otherLinks: others,
       mode,
       modifiedNs,
       isReplaced,
       base,
-      own: new Map(),
+      overrides: new Map(),
     };
   }
   if (kind === KIND_LINK)
     return {
       kind: "link",
       ino,
-      known,
+      lookupCount: known,
       parent,
       name,
-      others,
+      otherLinks: others,
       mode,
       modifiedNs,
       isReplaced,
       target: targetOfEntry(shown, entry),
     };
   const size = sizeOf(index, entry);
-  const base = { shown, entry, size };
+  const base = { mounted: shown, entry, size };
   return {
     kind: "file",
     ino,
-    known,
+    lookupCount: known,
     parent,
     name,
-    others,
+    otherLinks: others,
     mode,
     modifiedNs,
     isReplaced,

@@ -6,22 +6,22 @@ import type { DirectoryNode, Node, Nodes, Place, Shown } from "./nodes.ts";
 
 /** Links a node under a name, which must be unused. The node's other links are kept. */
 export function attach(node: Node, { parent, name }: Place, at: bigint): void {
-  parent.own.set(name, node);
+  parent.overrides.set(name, node);
   parent.modifiedNs = at;
   if (node.parent === null) [node.parent, node.name] = [parent, name];
-  else node.others = [...node.others, { parent, name }];
+  else node.otherLinks = [...node.otherLinks, { parent, name }];
 }
 
 /** Removes one link to a node. */
-export function detach({ shown }: Nodes, node: Node, { parent, name }: Place, at: bigint): void {
-  if (parent.base >= 0 && shown.names.find(parent.base, name) >= 0) parent.own.set(name, null);
-  else parent.own.delete(name);
+export function detach({ mounted: shown }: Nodes, node: Node, { parent, name }: Place, at: bigint): void {
+  if (parent.base >= 0 && shown.names.find(parent.base, name) >= 0) parent.overrides.set(name, null);
+  else parent.overrides.delete(name);
   parent.modifiedNs = at;
   if (node.parent === parent && node.name === name) {
-    const [next, ...others] = node.others;
+    const [next, ...others] = node.otherLinks;
     node.parent = next?.parent ?? null;
-    if (next !== undefined) [node.name, node.others] = [next.name, others];
-  } else node.others = node.others.filter((other) => other.parent !== parent || other.name !== name);
+    if (next !== undefined) [node.name, node.otherLinks] = [next.name, others];
+  } else node.otherLinks = node.otherLinks.filter((other) => other.parent !== parent || other.name !== name);
 }
 
 export function isInTree(nodes: Nodes, node: Node): boolean {
@@ -61,7 +61,7 @@ export function checkPlace(
   const before = node.parent === null ? NO_REACH : placeOf(node.parent, node.name);
   // Moving a directory to a path that is no longer and no deeper cannot exceed a limit.
   const isNearer = path.length <= before.bytes && depth <= before.depth;
-  const below = isNearer ? NO_REACH : reachOf(nodes.shown, node);
+  const below = isNearer ? NO_REACH : reachOf(nodes.mounted, node);
   if (path.length + below.bytes > PATH_BYTES_MAX || depth + below.depth > DEPTH_MAX)
     throw new ErrnoError("ENAMETOOLONG");
 }
@@ -72,7 +72,7 @@ function placeOf(directory: DirectoryNode, name: ByteString): Reach {
 }
 
 /** Measures a subtree. Removed entries of the version are still counted, because checking each one would be slow. */
-function reachOf(shown: Shown, { base, own }: DirectoryNode): Reach {
+function reachOf(shown: Shown, { base, overrides: own }: DirectoryNode): Reach {
   let { bytes, depth } = base < 0 ? NO_REACH : reachOfVersion(shown, base);
   for (const [name, node] of own) {
     const isDirectory = node?.kind === "directory";

@@ -41,12 +41,12 @@ export function readDraft(index: PackedIndex, changes: string): Draft {
   }
 
   add(nodes.root, "");
-  return { entries, isChanged: isChanged(nodes), closed: closedPaths(nodes) };
+  return { entries, isChanged: isChanged(nodes), privatePaths: closedPaths(nodes) };
 }
 
 /** Returns the draft entry for a file or link, or null for a directory. */
 function leafOf(
-  { shown }: Nodes,
+  { mounted: shown }: Nodes,
   found: Node | number,
   path: ByteString,
   changes: string,

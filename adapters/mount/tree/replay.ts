@@ -48,7 +48,7 @@ export function replay(nodes: Nodes, changes: readonly Change[]): void {
     const { parent, name } = place;
     const found = childOf(nodes, parent, name);
     parent.modifiedNs = at;
-    if (typeof found === "number") parent.own.set(name, null);
+    if (typeof found === "number") parent.overrides.set(name, null);
     if (found === null || typeof found === "number") return;
     detach(nodes, found, place, at);
     if (found.parent === null) dropUnknown(nodes, found);
@@ -58,7 +58,7 @@ export function replay(nodes: Nodes, changes: readonly Change[]): void {
     const place = placeOf(path);
     leave(place, at);
     const node = make(place.name);
-    nodes.next += 1;
+    nodes.nextIno += 1;
     nodes.all.set(node.ino, node);
     attach(node, place, at);
   }
@@ -69,7 +69,7 @@ export function replay(nodes: Nodes, changes: readonly Change[]): void {
     const before = parent.modifiedNs;
     const there = childOf(nodes, parent, name);
     const local = data === null ? null : { data, pieces: piecesOf(pieces) };
-    const content = { mode, size, base: base === null ? null : { shown: nodes.shown, ...base }, local };
+    const content = { mode, size, base: base === null ? null : { mounted: nodes.mounted, ...base }, local };
     let file: FileNode;
     if (there !== null && typeof there !== "number" && there.kind === "file") {
       // Update the node in place, because it may have other hard links.
@@ -83,11 +83,11 @@ export function replay(nodes: Nodes, changes: readonly Change[]): void {
   }
 
   const fresh = (name: ByteString, at: bigint) => ({
-    ino: nodes.next,
-    known: 0,
+    ino: nodes.nextIno,
+    lookupCount: 0,
     parent: null,
     name,
-    others: NO_PLACES,
+    otherLinks: NO_PLACES,
     modifiedNs: at,
     isReplaced: false,
   });
@@ -100,7 +100,7 @@ export function replay(nodes: Nodes, changes: readonly Change[]): void {
       case "directory":
         return put(change.path, at, (name) => {
           const { base, mode = DIRECTORY_MODE } = change;
-          const node: DirectoryNode = { ...fresh(name, at), kind: "directory", mode, base, own: new Map() };
+          const node: DirectoryNode = { ...fresh(name, at), kind: "directory", mode, base, overrides: new Map() };
           if (base >= 0) nodes.byBase.set(base, node);
           return node;
         });
@@ -164,16 +164,16 @@ function piecesOf(ends: readonly number[]): { from: number; to: number }[] {
 }
 
 /** Generates the minimal journal records that turn the mounted version into the current tree. */
-export function* changesOf({ shown, root }: Nodes): Generator<Change> {
+export function* changesOf({ mounted: shown, root }: Nodes): Generator<Change> {
   /** For each file with hard links, the first path that was emitted. */
   const named = new Map<Node, ByteString>();
 
   function* changesIn(directory: DirectoryNode): Generator<Change> {
-    for (const [name, node] of directory.own) {
+    for (const [name, node] of directory.overrides) {
       const path = pathIn(directory, name);
       const at = directory.modifiedNs;
       const first = node === null ? undefined : named.get(node);
-      if (node !== null && node.others.length > 0) named.set(node, first ?? path);
+      if (node !== null && node.otherLinks.length > 0) named.set(node, first ?? path);
       const place = { parent: directory, name };
       if (node === null) yield { kind: "remove", path, at };
       else if (first !== undefined) yield { kind: "name", path: first, to: path, at };
@@ -184,7 +184,7 @@ export function* changesOf({ shown, root }: Nodes): Generator<Change> {
     }
     // Emit the directory's mtime last, because replaying each entry above overwrites it.
     const isMarked = isOfVersion(shown, directory) && !hasTimeAndMode(shown, directory);
-    if (directory.own.size === 0 && !isMarked) return;
+    if (directory.overrides.size === 0 && !isMarked) return;
     const path = directory.parent === null ? "/" : pathIn(directory.parent, directory.name);
     yield* timeAndMode(directory, path as ByteString);
   }
@@ -208,9 +208,9 @@ export function* changesOf({ shown, root }: Nodes): Generator<Change> {
 }
 
 /** Returns true if uploading the tree would change the image. Timestamps are not part of an image. */
-export function isChanged({ shown, root }: Nodes): boolean {
+export function isChanged({ mounted: shown, root }: Nodes): boolean {
   const isChangedIn = (directory: DirectoryNode): boolean => {
-    for (const [name, node] of directory.own) {
+    for (const [name, node] of directory.overrides) {
       if (node === null || !isOfVersion(shown, node, { parent: directory, name })) return true;
       if (node.kind === "directory" && isChangedIn(node)) return true;
     }

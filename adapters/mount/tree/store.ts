@@ -14,22 +14,22 @@ import { syscall } from "./syscall.ts";
 export type Store = {
   readonly data: DataFiles;
   /** Appends a change to the journal. */
-  note(change: Change): void;
+  append(change: Change): void;
   /** Runs a write. If the disk is full, deletes unneeded data files and retries once. */
-  withRoom<T>(run: () => T): T;
+  retryIfDiskFull<T>(run: () => T): T;
   /**
    * Compacts the journal and deletes unneeded data files, if much space can be reclaimed or the disk is full. Call this
    * only when the tree matches the journal. Returns true if any data files were deleted.
    */
-  tidy(isFull: boolean): boolean;
+  reclaimSpace(isFull: boolean): boolean;
   /** Makes all directory changes durable, together with the content of one data file or of all of them. */
   sync(content: number | "all" | null): void;
   /** Releases the data file of a node that has neither names nor FUSE lookups left. */
-  forgot(node: Node): void;
+  release(node: Node): void;
   /** Durably starts an empty journal for this version. */
-  begin(image: ImageId): void;
+  reset(image: ImageId): void;
   /** Deletes the data files that no node refers to. */
-  clean(): void;
+  deleteOrphans(): void;
   close(): void;
 };
 
@@ -50,7 +50,7 @@ function openLocked(folder: string, nodes: Nodes, lock: number): Store {
   const before = readJournal(folder);
   const data = openDataFiles(folder);
   const journal = openJournal(folder, before?.bytes ?? 0);
-  const { image } = nodes.shown.index;
+  const { image } = nodes.mounted.index;
   const changes = changesOver(image, before);
   replay(nodes, changes);
   if (changes.length === 0) journal.rewrite(image, []);
@@ -71,10 +71,10 @@ function openLocked(folder: string, nodes: Nodes, lock: number): Store {
   clean();
 
   function tidy(isFull: boolean): boolean {
-    if (!isFull && !journal.isLong && !data.isFull) return false;
+    if (!isFull && !journal.needsCompaction && !data.needsSweep) return false;
     try {
       data.sync(null);
-      if (journal.isLong) journal.rewrite(nodes.shown.index.image, changesOf(nodes));
+      if (journal.needsCompaction) journal.rewrite(nodes.mounted.index.image, changesOf(nodes));
       else journal.sync();
     } catch (error) {
       // The change itself has succeeded. The next sync will report the I/O error.
@@ -95,16 +95,16 @@ function openLocked(folder: string, nodes: Nodes, lock: number): Store {
 
   return {
     data,
-    note: (change) => withRoom(() => journal.append(change, change.kind === "remove")),
-    withRoom,
-    tidy,
+    append: (change) => withRoom(() => journal.append(change, change.kind === "remove")),
+    retryIfDiskFull: withRoom,
+    reclaimSpace: tidy,
     sync,
-    forgot(node) {
+    release(node) {
       if (node.kind !== "file" || node.local === null) return;
       data.drop(node.local.data, bytesIn(node.local.pieces));
     },
-    begin: (next) => journal.rewrite(next, []),
-    clean,
+    reset: (next) => journal.rewrite(next, []),
+    deleteOrphans: clean,
     close() {
       data.close();
       journal.close();

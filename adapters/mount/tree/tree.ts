@@ -41,14 +41,14 @@ export type TreeOptions = DatedVersion & {
 
 export type Tree = FileSystem & {
   /** Switches to another version. Inodes of the old version stay readable until Linux forgets them. */
-  show(next: DatedVersion): Outdated; // Requires that there are no local changes.
+  switchTo(next: DatedVersion): Outdated; // Requires that there are no local changes.
   /**
    * Switches to the version that contains our uploaded changes, possibly merged with others, and deletes the local
    * changes.
    * @param own  the tree as we uploaded it, before any merge
    */
   settle(next: DatedVersion, own: IndexBody): Outdated;
-  /** Discards the local changes, and serves either their base version or `next`. */
+  /** Discards the local changes, and serves either their base version or `nextIno`. */
   discard(next?: DatedVersion): Outdated;
   /**
    * The mtimes of the mounted version, excluding local changes. Files that are unchanged from an earlier version keep
@@ -75,21 +75,21 @@ export function createTree(options: TreeOptions): Tree {
   }
 
   function forgot(node: Node): void {
-    versions.forgot(node);
-    store?.forgot(node);
+    versions.release(node);
+    store?.release(node);
   }
 
   function goOn(shown: Shown, uploaded: IndexBody | null): Outdated {
-    store?.begin(shown.index.image);
+    store?.reset(shown.index.image);
     const outdated = moveOn(nodes, shown, uploaded);
-    versions.moved();
-    store?.clean();
+    versions.onVersionSwitch();
+    store?.deleteOrphans();
     return outdated;
   }
 
   function after(next: DatedVersion): Shown {
-    const shown = shownWith(next, nodes.next);
-    carryTimes(nodes.shown, shown);
+    const shown = shownWith(next, nodes.nextIno);
+    carryTimes(nodes.mounted, shown);
     return shown;
   }
 
@@ -97,43 +97,43 @@ export function createTree(options: TreeOptions): Tree {
     find(directory, name) {
       const found = childOf(nodes, withNumber(nodes, directory), name);
       if (found === null) throw new ErrnoError("ENOENT");
-      return attributesOf(nodes.shown, found);
+      return attributesOf(nodes.mounted, found);
     },
-    attributesOf: (ino) => attributesOf(nodes.shown, withNumber(nodes, ino)),
+    attributesOf: (ino) => attributesOf(nodes.mounted, withNumber(nodes, ino)),
     list: (directory) =>
       list(nodes, withNumber(nodes, directory)).map(({ name, found }) => ({
         name,
-        attributes: attributesOf(nodes.shown, found),
+        attributes: attributesOf(nodes.mounted, found),
       })),
     targetOf(ino) {
       const link = withNumber(nodes, ino);
       if (typeof link !== "number" && link.kind === "link") return link.target;
-      if (typeof link !== "number" || attributesOf(nodes.shown, link).kind !== "link")
+      if (typeof link !== "number" || attributesOf(nodes.mounted, link).kind !== "link")
         throw new ErrnoError("EINVAL");
-      return targetOfEntry(nodes.shown, link);
+      return targetOfEntry(nodes.mounted, link);
     },
     read(ino, offset, length) {
       const file = withNumber(nodes, ino);
-      const { kind, size } = attributesOf(nodes.shown, file);
+      const { kind, size } = attributesOf(nodes.mounted, file);
       if (kind !== "file") throw new ErrnoError(kind === "directory" ? "EISDIR" : "EINVAL");
       if (typeof file === "number")
-        return readEntry(nodes.shown, file, offset, Math.min(offset + length, size));
+        return readEntry(nodes.mounted, file, offset, Math.min(offset + length, size));
       return file.kind === "file" ? readFile(file, offset, length, readLocal) : [];
     },
-    learnt: (ino) => learn(nodes, ino),
-    forgotten(ino, times) {
+    recordLookup: (ino) => learn(nodes, ino),
+    forget(ino, times) {
       const gone = forget(nodes, ino, times);
       if (gone !== null) forgot(gone);
     },
     changes: store === null ? null : createChanges(nodes, store, forgot),
-    show(next) {
+    switchTo(next) {
       assert(!isChanged(nodes), "a tree with local changes does not switch versions");
       return goOn(after(next), null);
     },
     settle: (next, own) => goOn(after(next), own),
-    discard: (next) => goOn(next === undefined ? { ...nodes.shown, first: nodes.next } : after(next), null),
+    discard: (next) => goOn(next === undefined ? { ...nodes.mounted, firstIno: nodes.nextIno } : after(next), null),
     get times() {
-      return nodes.shown.modified;
+      return nodes.mounted.modified;
     },
     get isChanged() {
       return isChanged(nodes);

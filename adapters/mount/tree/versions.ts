@@ -6,21 +6,21 @@ import type { Node, Nodes } from "./nodes.ts";
 
 export type Versions = {
   /** Recounts the references after the tree has switched versions. */
-  moved(): void;
+  onVersionSwitch(): void;
   /** Drops the reference of an unlinked node that Linux has forgotten. */
-  forgot(node: Node): void;
+  release(node: Node): void;
   close(): void;
 };
 
 export function createVersions(nodes: Nodes): Versions {
   /** The number of files that still refer to each old version. */
   let old = new Map<Version, number>();
-  let current = nodes.shown.version;
+  let current = nodes.mounted.version;
 
   return {
-    moved() {
+    onVersionSwitch() {
       const before = [...old.keys(), ...(current === null ? [] : [current])];
-      current = nodes.shown.version;
+      current = nodes.mounted.version;
       old = new Map();
       for (const node of nodes.all.values()) {
         const version = versionOf(node);
@@ -28,7 +28,7 @@ export function createVersions(nodes: Nodes): Versions {
       }
       for (const version of before) if (version !== current && !old.has(version)) version.close();
     },
-    forgot(node) {
+    release(node) {
       const version = versionOf(node);
       const files = version === null ? undefined : old.get(version);
       if (version === null || files === undefined) return;
@@ -47,5 +47,5 @@ export function createVersions(nodes: Nodes): Versions {
 }
 
 function versionOf(node: Node): Version | null {
-  return node.kind === "file" ? (node.base?.shown.version ?? null) : null;
+  return node.kind === "file" ? (node.base?.mounted.version ?? null) : null;
 }

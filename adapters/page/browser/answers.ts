@@ -13,10 +13,10 @@ export type Running = {
   /** When the version was signed. Null if the server runs an older release that does not report it. */
   readonly signed: number | null;
   /** Download progress from 0 to 1, counting only the blocks that the server did not already have. */
-  readonly share: number;
+  readonly progress: number;
   readonly isStalled: boolean;
   /** True while the server's `check` hook is running on this version. */
-  readonly isChecked: boolean;
+  readonly isBeingChecked: boolean;
   /** The canary servers that must accept this version before this server may commit it. */
   readonly waitsFor: readonly string[];
   /** The current step of the canary rollout, and the total number of steps. */
@@ -60,18 +60,18 @@ export type Told = {
   readonly address: string;
   readonly name: string;
   readonly state: ServerState;
-  readonly heard: number | null;
+  readonly lastSeen: number | null;
   readonly overview: Overview | null;
 };
 
 export type ServersAnswer = {
   readonly now: number;
-  readonly againMs: number;
+  readonly pollIntervalMs: number;
   readonly epoch: string;
   readonly number: number;
   readonly self: Overview;
   readonly servers: readonly Told[];
-  readonly heard: ReadonlyMap<string, number | null>;
+  readonly lastSeen: ReadonlyMap<string, number | null>;
 };
 
 export type Change = {
@@ -123,9 +123,9 @@ function runningOf(value: unknown): Running {
     path: textOf(path),
     image: textOf(image),
     signed: timeOf(members["timestamp"]),
-    share: Math.min(1, Math.max(0, share)),
+    progress: Math.min(1, Math.max(0, share)),
     isStalled: stalled === true,
-    isChecked: members["is_checked"] === true,
+    isBeingChecked: members["is_checked"] === true,
     waitsFor: listOf(members["waits_for"]).map(textOf),
     step: now === null || last === null ? null : [now, last],
   };
@@ -173,7 +173,7 @@ function toldOf(value: unknown): Told {
     address: textOf(address),
     name: textOf(name),
     state: STATES.includes(textOf(state)) ? (state as ServerState) : "unasked",
-    heard: numberOf(heard),
+    lastSeen: numberOf(heard),
     overview: overviewOf(page),
   };
 }
@@ -184,12 +184,12 @@ export function serversOf(value: unknown): ServersAnswer {
   if (self === null) throw new Error("the server sent an unexpected response");
   return {
     now: numberOf(page["now"]) ?? Date.now(),
-    againMs: numberOf(page["again_ms"]) ?? 1_000,
+    pollIntervalMs: numberOf(page["again_ms"]) ?? 1_000,
     epoch: textOf(page["epoch"]),
     number: numberOf(page["number"]) ?? 0,
     self,
     servers: listOf(page["servers"]).map(toldOf),
-    heard: new Map(Object.entries(membersOf(page["heard"])).map(([at, time]) => [at, numberOf(time)])),
+    lastSeen: new Map(Object.entries(membersOf(page["heard"])).map(([at, time]) => [at, numberOf(time)])),
   };
 }
 

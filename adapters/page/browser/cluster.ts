@@ -66,9 +66,9 @@ export function createCluster(): Cluster {
         if (each.state !== "silent") silentSince.delete(each.address);
         else if (!silentSince.has(each.address)) silentSince.set(each.address, answer.now);
       }
-      for (const [address, heard] of answer.heard) {
+      for (const [address, heard] of answer.lastSeen) {
         const known = told.get(address);
-        if (known !== undefined) told.set(address, { ...known, heard });
+        if (known !== undefined) told.set(address, { ...known, lastSeen: heard });
       }
       cluster.self = answer.self;
       spreads.clear();
@@ -165,16 +165,16 @@ function serversOf(
       name: self.hostname,
       state: "answers",
       isSelf: true,
-      heard: now,
+      lastSeen: now,
       overview: self,
       contact: "unreachable",
     },
-    ...others.map(({ address, name, state, heard, overview }) => ({
+    ...others.map(({ address, name, state, lastSeen: heard, overview }) => ({
       address,
       name: overview === null || overview.hostname === "" ? name : overview.hostname,
       state: state === "self" ? ("answers" as const) : state,
       isSelf: false,
-      heard,
+      lastSeen: heard,
       overview,
       contact: self.contacts.get(address) ?? guess(address, heard),
     })),

@@ -85,7 +85,7 @@ function facts(rows: readonly (readonly [string, string])[]): HTMLElement {
 function serverParts(cluster: Cluster, address: string, now: number): readonly HTMLElement[] {
   const server = find(cluster, address);
   if (server === null) return [h("p", {}, "This server is no longer in the peer list.")];
-  const { overview, heard, state, problems } = server;
+  const { overview, lastSeen: heard, state, problems } = server;
   const running = overview?.running ?? [];
   const unheard = state === "silent" ? "not since the dashboard's server started" : "";
   const href = linkTo(location, address);
@@ -119,7 +119,7 @@ function serverParts(cluster: Cluster, address: string, now: number): readonly H
     ...listed(
       "Downloads",
       running.map((each) => {
-        const { path, image, share, isStalled } = each;
+        const { path, image, progress: share, isStalled } = each;
         const words = [shortImage(image), percent(share), isStalled ? "stalled" : holdWords(each)];
         return h("li", {}, h("b", {}, path), h("span", {}, words.filter((text) => text !== "").join(", ")));
       }),
@@ -137,7 +137,7 @@ function listed(title: string, items: readonly HTMLElement[]): readonly HTMLElem
 function pathParts(cluster: Cluster, path: string): readonly HTMLElement[] {
   const spread = cluster.spreadOf(path);
   const groups = new Map<string, string[]>();
-  for (const server of spread.lacking) {
+  for (const server of spread.behind) {
     const other = server.overview?.paths.get(path)?.image;
     const words =
       server.state === "silent"
@@ -158,8 +158,8 @@ function pathParts(cluster: Cluster, path: string): readonly HTMLElement[] {
       ["Rollout", holdWords(spread.hold)],
       ...Array.from(groups, ([words, names]) => [words, namesOf(names)] as const),
       ["Rejected", refusalWords(spread)],
-      ["Not polled yet", spread.unasked.length === 0 ? "" : counted(spread.unasked.length, "server")],
-      ["Unknown (0.6.12)", namesOf(spread.untold.map(({ name }) => name))],
+      ["Not polled yet", spread.unpolled.length === 0 ? "" : counted(spread.unpolled.length, "server")],
+      ["Unknown (0.6.12)", namesOf(spread.unreported.map(({ name }) => name))],
     ]),
     spreadBar(spread),
     ...listed(

@@ -91,7 +91,7 @@ export function follow(cluster: Cluster, wanted: () => Wanted, changed: () => vo
     const [own, ...others] = cluster.sources();
     for (const source of others) read(source).catch(() => {}); // The next poll retries.
     if (own !== undefined) await read(own);
-    return answer.againMs;
+    return answer.pollIntervalMs;
   }
 
   async function read(source: Source): Promise<void> {

@@ -178,7 +178,7 @@ function countOnTheirWay(servers: readonly Server[]): number {
 }
 
 function wayText(spread: Spread): unknown {
-  const { path, image, holders, fetching, lacking, unasked, untold } = spread;
+  const { path, image, holders, fetching, behind: lacking, unpolled: unasked, unreported: untold } = spread;
   const shares = fetching.map(([{ name }, share]) => [name, percent(share)]);
   const others = [holders, lacking, unasked, untold].map((all) =>
     all.map(({ name, state }) => [name, state]),
@@ -196,7 +196,7 @@ function way(spread: Spread, open: Open): HTMLElement {
     {},
     h("button", { type: "button", class: "link", onclick: () => open.path(spread.path) }, spread.path),
     h("span", { class: "image", title: spread.image }, shortImage(spread.image)),
-    h("span", { class: spread.unasked.length > 0 ? "count unasked" : "count" }, spreadWords(spread)),
+    h("span", { class: spread.unpolled.length > 0 ? "count unasked" : "count" }, spreadWords(spread)),
     spreadBar(spread),
     noteOf(spread) === "" ? null : h("span", { class: "quiet" }, noteOf(spread)),
   );

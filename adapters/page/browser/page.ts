@@ -126,26 +126,26 @@ function moveTab({ key }: KeyboardEvent): void {
   buttons[at]?.focus();
 }
 
-const found: { of: string; paths: readonly string[] } = { of: "", paths: [] };
+const found: { cacheKey: string; paths: readonly string[] } = { cacheKey: "", paths: [] };
 
 /** Returns the sorted paths that match a search. The result is cached until the paths or the search change. */
 function pathsFound(word: string): readonly string[] {
   const of = `${cluster.revision} ${word}`;
-  if (found.of === of) return found.paths;
-  found.of = of;
+  if (found.cacheKey === of) return found.paths;
+  found.cacheKey = of;
   const names = [...cluster.paths.keys()].filter((path) => path.toLowerCase().includes(word));
   found.paths = names.sort((a, b) => (a < b ? -1 : 1));
   return found.paths;
 }
 
-const foundChanges: { of: string; changes: readonly ClassifiedChange[] } = { of: "", changes: [] };
+const foundChanges: { cacheKey: string; changes: readonly ClassifiedChange[] } = { cacheKey: "", changes: [] };
 
 /** Returns the changes that match a search, which also covers their displayed times. */
 function changesFound(word: string): readonly ClassifiedChange[] {
   const of = `${cluster.revision} ${word}`;
   if (word === "") return cluster.changes;
-  if (foundChanges.of === of) return foundChanges.changes;
-  foundChanges.of = of;
+  if (foundChanges.cacheKey === of) return foundChanges.changes;
+  foundChanges.cacheKey = of;
   foundChanges.changes = cluster.changes.filter((each) =>
     has(word, [each.path, each.outcome, each.comment, each.key, each.image, each.client, timeOf(each.at)]),
   );

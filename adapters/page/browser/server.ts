@@ -9,7 +9,7 @@ export type Server = {
   readonly state: "unasked" | "answers" | "silent";
   readonly isSelf: boolean;
   /** When the server was last seen, by the clock of the dashboard's own server. */
-  readonly heard: number | null;
+  readonly lastSeen: number | null;
   readonly overview: Overview | null;
   /** If the server is unreachable, the cause as diagnosed by the dashboard's own server. */
   readonly contact: Contact;

@@ -16,11 +16,11 @@ export type Spread = {
   /** A finished download that is waiting for its `check` hook or for canary servers, if there is one. */
   readonly hold: Running | null;
   /** The servers of this base directory that have a different version, or none. */
-  readonly lacking: readonly Server[];
+  readonly behind: readonly Server[];
   /** The servers that have not been polled for this path yet. */
-  readonly unasked: readonly Server[];
+  readonly unpolled: readonly Server[];
   /** The servers that run 0.6.12, which does not report its versions. */
-  readonly untold: readonly Server[];
+  readonly unreported: readonly Server[];
   /** This or a newer version that `check` hooks have rejected, and the servers that rejected it. */
   readonly refusal: { readonly image: string; readonly servers: readonly Server[] } | null;
 };
@@ -46,9 +46,9 @@ export function spreadOf(servers: readonly Server[], path: string, listed: Versi
       overview === null || overview.directories.length === 0 || overview.directories.includes(directory);
     if (!isConcerned) continue;
     const running = overview?.running.find((each) => each.path === path && each.image === image);
-    if (running !== undefined && (running.waitsFor.length > 0 || running.isChecked)) hold ??= running;
+    if (running !== undefined && (running.waitsFor.length > 0 || running.isBeingChecked)) hold ??= running;
     if (image !== "" && overview?.paths.get(path)?.image === image) holders.push(server);
-    else if (running !== undefined) fetching.push([server, running.share]);
+    else if (running !== undefined) fetching.push([server, running.progress]);
     // An unreachable server counts as having the version only if it reported so earlier.
     else if (state === "silent" || overview?.paths.has(path) === true) lacking.push(server);
     else (overview?.run === "" ? untold : unasked).push(server);
@@ -61,9 +61,9 @@ export function spreadOf(servers: readonly Server[], path: string, listed: Versi
     holders,
     fetching,
     hold,
-    lacking,
-    unasked,
-    untold,
+    behind: lacking,
+    unpolled: unasked,
+    unreported: untold,
     refusal,
   };
 }
@@ -71,7 +71,7 @@ export function spreadOf(servers: readonly Server[], path: string, listed: Versi
 /**
  * Formats the server count. The total is omitted until all are polled, since it would imply that the rest are behind.
  */
-export function spreadWords({ holders, fetching, lacking, unasked, untold }: Spread): string {
+export function spreadWords({ holders, fetching, behind: lacking, unpolled: unasked, unreported: untold }: Spread): string {
   const known = holders.length + fetching.length + lacking.length;
   if (unasked.length > 0)
     return holders.length === 0 ? "not polled yet" : `on ${holders.length}, ${unasked.length} not polled yet`;

@@ -38,7 +38,7 @@ export function troublesOf(servers: readonly Server[]): readonly Trouble[] {
     const what = ofKey ?? contactWords(server.contact, server.address);
     const about = ofKey === undefined ? "unreachable" : `key of ${server.address}`;
     const key = silent.length <= SILENT_ROWS_MAX ? server.address : ofKey === undefined ? what : "key";
-    add(key, server, { tone: "bad", about, what, since: server.heard }, Math.max);
+    add(key, server, { tone: "bad", about, what, since: server.lastSeen }, Math.max);
   }
   for (const server of servers) {
     for (const problem of oneForEachDisk(server.problems)) {

@@ -51,7 +51,7 @@ export const SERVER_COLUMNS: readonly Column[] = [
 ];
 
 export function serverRow(server: Server, now: number): Row {
-  const { name, address, overview, heard } = server;
+  const { name, address, overview, lastSeen: heard } = server;
   const running = overview?.downloads ?? 0;
   const images = overview?.images ?? null;
   const holds = images === null ? "" : counted(images, "path");
@@ -83,7 +83,7 @@ export const PATH_COLUMNS: readonly Column[] = [
 /** Renders a row of the paths table. `signerAt` returns the key that signed an image at this path. */
 export function pathRow(path: string, cluster: Cluster, signerAt: (image: string) => string): Row {
   const spread = cluster.spreadOf(path);
-  const { image, signed, fetching, lacking, unasked } = spread;
+  const { image, signed, fetching, behind: lacking, unpolled: unasked } = spread;
   const kind = unasked.length > 0 ? "unasked" : fetching.length + lacking.length > 0 ? "partly" : "";
   const words = [
     cell("name", path, path),
@@ -143,7 +143,7 @@ function textOf(words: readonly HTMLElement[]): string {
 
 /** Renders one progress bar per server, or a single combined bar if there are too many servers. */
 export function spreadBar(spread: Spread): HTMLElement {
-  const { holders, fetching, lacking, unasked, untold } = spread;
+  const { holders, fetching, behind: lacking, unpolled: unasked, unreported: untold } = spread;
   const CELLS_MAX = 60;
   const known = (server: Server, share: number) =>
     server.state === "silent"

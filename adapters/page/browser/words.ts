@@ -85,9 +85,9 @@ export function counted(count: number, one: string, many = `${one}s`): string {
 }
 
 /** Explains why a server has not yet committed a version that it has fully downloaded. */
-export function holdWords(running: Pick<Running, "isChecked" | "waitsFor" | "step"> | null): string {
+export function holdWords(running: Pick<Running, "isBeingChecked" | "waitsFor" | "step"> | null): string {
   if (running === null) return "";
-  const { isChecked, waitsFor, step } = running;
+  const { isBeingChecked: isChecked, waitsFor, step } = running;
   if (waitsFor.length === 0) return isChecked ? "the check hook is running" : "";
   const release = step === null ? "canary rollout" : `canary rollout, step ${step[0]} of ${step[1]}`;
   return `${release}: waiting for ${waitsFor.join(", ")}`;

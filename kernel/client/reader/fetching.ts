@@ -81,7 +81,7 @@ export function begin(state: ReaderState, found: Found, now: Now, out: Effect[])
   }
   state.found = found;
   state.current = true;
-  if (state.renewing) return;
+  if (state.isRestarting) return;
   if (state.fetching !== null && same) return;
   if (wanted.kind === "index") return succeed(state, found, null, out);
   if (wanted.kind === "tree") {
@@ -91,8 +91,8 @@ export function begin(state: ReaderState, found: Found, now: Now, out: Effect[])
   if (wanted.kind === "blocks") {
     if (index.hashName !== "blake2b/256")
       return end(state, { ok: false, code: "unsupported", detail: index.hashName }, out);
-    state.timing = areWanted(wanted.times, found) ? beginTimes(state, index, now, out) : null;
-    return state.timing === null ? openForBlocks(state, now, out) : undefined;
+    state.mtimeFetch = areWanted(wanted.times, found) ? beginTimes(state, index, now, out) : null;
+    return state.mtimeFetch === null ? openForBlocks(state, now, out) : undefined;
   }
   const name = textOfByteString(wanted.file) ?? wanted.file;
   if (index.hashName !== "blake2b/256")
@@ -112,11 +112,11 @@ export function begin(state: ReaderState, found: Found, now: Now, out: Effect[])
  * up.
  */
 export function openForBlocks(state: ReaderState, now: Now, out: Effect[]): void {
-  const { timing } = state;
+  const { mtimeFetch: timing } = state;
   if (timing !== null) {
     if (timing.from === timing.times.length) state.times = timing.times;
     forgetTimes(state, timing.conn);
-    state.timing = null;
+    state.mtimeFetch = null;
   }
   state.fetching = createFetching(0, 0);
   openGivers(state, now);
@@ -125,15 +125,15 @@ export function openForBlocks(state: ReaderState, now: Now, out: Effect[]): void
 
 /** Restarts the download after the partial copy of the previous version has been deleted. */
 export function renewed(state: ReaderState): void {
-  state.renewing = false;
+  state.isRestarting = false;
   if (state.found !== null) state.fetching = createFetching(0, state.found.index.blockCount);
 }
 
 /** Reports the progress of a tree download if it has changed since the last report. */
-export function tellProgress({ config, found, fetching, ending }: ReaderState, out: Effect[]): void {
+export function tellProgress({ config, found, fetching, pendingResult: ending }: ReaderState, out: Effect[]): void {
   if (found === null || fetching === null || ending !== null || config.wanted.kind !== "tree") return;
-  if (fetching.told === fetching.bytes) return;
-  fetching.told = fetching.bytes;
+  if (fetching.reportedBytes === fetching.bytes) return;
+  fetching.reportedBytes = fetching.bytes;
   const { path } = config;
   const { bytes } = fetching;
   out.push({
@@ -145,10 +145,10 @@ export function tellProgress({ config, found, fetching, ending }: ReaderState, o
 /** Sends requests for the queued blocks, and finishes a file or tree once all of its blocks have arrived. */
 export function planBlocks(state: ReaderState, now: Now, out: Effect[]): void {
   const { found, fetching } = state;
-  if (found === null || fetching === null || state.ending !== null) return;
+  if (found === null || fetching === null || state.pendingResult !== null) return;
   if (speaksNumbers(state, fetching)) fillParts(fetching, found.index);
   else fill(fetching, WINDOW);
-  if (fetching.slots.size === 0 && state.givers === null) return finish(state, found, out);
+  if (fetching.slots.size === 0 && state.blockSources === null) return finish(state, found, out);
   for (let slot = nextToAsk(fetching); slot !== null; slot = nextToAsk(fetching)) {
     const giver = giverFor(state, slot, now, out);
     if (giver === "busy") return;
@@ -162,7 +162,7 @@ export function planBlocks(state: ReaderState, now: Now, out: Effect[]): void {
  * Chooses the connection for a block request. A file or tree uses only the current server, if it has the right version.
  */
 function giverFor(state: ReaderState, slot: Slot, now: Now, out: Effect[]): Giving {
-  if (state.givers !== null) return giverOf(state, state.givers, slot, now, out);
+  if (state.blockSources !== null) return giverOf(state, state.blockSources, slot, now, out);
   const { current, conn, links } = state;
   return current && conn !== null && (links.conns.get(conn)?.calls.size ?? 0) < WINDOW ? conn : "busy";
 }
@@ -183,13 +183,13 @@ function askFor(
   now: Now,
   out: Effect[],
 ): boolean {
-  const { links, limits, givers, fetching } = state;
+  const { links, limits, blockSources: givers, fetching } = state;
   if (fetching === null || isFull(links, conn)) return false;
   const until = (now.mono + limits.requestMs) as MonoMs;
   const way =
     givers !== null ? wayTo(state, givers, slot, conn) : speaksNumbers(state, fetching) ? "number" : "hash";
   if (way === "hash") {
-    slot.asked = [...slot.asked, conn];
+    slot.requestedOn = [...slot.requestedOn, conn];
     const tag = { conn, what: slot.block, way } as const;
     return ask(links, conn, byHash(state, index, slot.block), until, tag, out);
   }
@@ -248,9 +248,9 @@ export function answerOf(
   const { fetching } = state;
   if (typeof what !== "number" || fetching === null) return;
   const asked = blocks ?? [what];
-  const line = givers.lines.get(conn);
+  const line = givers.connections.get(conn);
   if (takeGiven(state, conn, asked, response, now, out)) {
-    if (line !== undefined) line.way = way;
+    if (line !== undefined) line.method = way;
     return;
   }
   if (response.type === "Error" && isPassing(response.text)) return askLater(state, conn, asked, now);
@@ -289,7 +289,7 @@ export function partAnswered(
   // The server may have switched versions. It can still find the blocks of unchanged files by hash, so fall back on
   // that.
   fetching.byHash = conn;
-  fetching.partBytes = CREDIT_UNIT_BYTES;
+  fetching.batchBytes = CREDIT_UNIT_BYTES;
   askAnew(fetching, conn, blocks);
 }
 
@@ -360,9 +360,9 @@ export function received(
   const { found, fetching, config } = state;
   const slot = fetching?.slots.get(block);
   if (found === null || slot === undefined) return;
-  slot.asked = slot.asked.filter((each) => each !== conn);
-  if (slot.checked !== null) return; // another server has already sent this block
-  slot.checked = conn;
+  slot.requestedOn = slot.requestedOn.filter((each) => each !== conn);
+  if (slot.receivedOn !== null) return; // another server has already sent this block
+  slot.receivedOn = conn;
   const { index } = found;
   const { entry, offset, length } = placeOfBlock(index, block);
   if (data.length !== length) return forged(state, slot, conn, now, out);
@@ -386,8 +386,8 @@ function isMost({ length, buffer }: Uint8Array): boolean {
 /** Requeues a block that does not match the index, and stops using the server that sent it. */
 function forged(state: ReaderState, slot: Slot, conn: ConnId, now: Now, out: Effect[]): void {
   if (state.fetching !== null) askAgain(state.fetching, slot);
-  if (state.givers !== null)
-    refusedBy(state, state.givers, conn, slot, { of: "forged", isFinal: false }, now, out);
+  if (state.blockSources !== null)
+    refusedBy(state, state.blockSources, conn, slot, { of: "forged", isFinal: false }, now, out);
   else if (conn === state.conn) giveUp(state, "index_invalid", "the server sent a corrupt block", out);
 }
 
@@ -407,7 +407,7 @@ function blockDone(
   if (fetching === null) return;
   if (wrong?.code === "disk") return end(state, { ok: false, code: "local_disk", detail: wrong.detail }, out);
   const slot = fetching.slots.get(block);
-  if (slot?.checked !== conn) return;
+  if (slot?.receivedOn !== conn) return;
   if (wrong !== null) return forged(state, slot, conn, now, out);
   fetching.bytes += bytes.length;
   if (config.wanted.kind === "blocks") return answerWanted(fetching, slot, accepted(bytes), out);

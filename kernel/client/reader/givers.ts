@@ -51,14 +51,14 @@ const UNKNOWN_MS = 1_000; // interval between DNS lookups with no address
  * needed.
  */
 export function openGivers(state: ReaderState, { mono }: Now): void {
-  const { conn, initial, others, prng } = state;
+  const { conn, initial, discovered: others, prng } = state;
   const address = conn === null ? undefined : state.links.conns.get(conn)?.address;
   const rest = shuffle(prng, [...initial, ...others.addresses]).filter((each) => each !== address);
   const lines = new Map<ConnId, Line>();
-  if (conn !== null && address !== undefined) lines.set(conn, { address, way: "number", heardAt: mono });
+  if (conn !== null && address !== undefined) lines.set(conn, { address, method: "number", lastActiveAt: mono });
   const known = address === undefined ? rest : [address, ...rest];
   const resolveAt = (known.length === 0 ? mono : mono + RESOLVE_MS) as MonoMs;
-  state.givers = { known, lines, liars: new Map(), resolveAt };
+  state.blockSources = { known, connections: lines, penalisedUntil: new Map(), resolveAt };
   state.conn = null;
   state.untried.length = 0;
 }
@@ -73,9 +73,9 @@ const LIAR = 4;
 function rankOf({ links }: ReaderState, givers: Givers, address: Address, now: MonoMs): number | null {
   const conn = links.dialled.get(address);
   if (conn === undefined && !mayDial(links, address, now)) return null;
-  if ((givers.liars.get(address) ?? 0) > now) return LIAR;
+  if ((givers.penalisedUntil.get(address) ?? 0) > now) return LIAR;
   if (conn === undefined) return NEW;
-  if (isSilent(links, givers.lines.get(conn), conn, now)) return SILENT;
+  if (isSilent(links, givers.connections.get(conn), conn, now)) return SILENT;
   return isOpen(links, conn) ? TALKING : DIALLED;
 }
 
@@ -84,7 +84,7 @@ function callsOn({ conns }: ReaderState["links"], conn: ConnId): number {
 }
 
 function isSilent(links: ReaderState["links"], line: Line | undefined, conn: ConnId, now: MonoMs): boolean {
-  return line !== undefined && callsOn(links, conn) > 0 && now - line.heardAt >= SILENT_MS;
+  return line !== undefined && callsOn(links, conn) > 0 && now - line.lastActiveAt >= SILENT_MS;
 }
 
 /**
@@ -106,7 +106,7 @@ export function giverOf(state: ReaderState, givers: Givers, slot: Slot, now: Now
     isUnreached ||= rank === null && (links.failures.get(address)?.count ?? 0) < AWAY_COUNT;
     if (rank === null || rank >= bestRank) continue;
     const conn = links.dialled.get(address);
-    if (conn !== undefined && slot.asked.includes(conn)) continue;
+    if (conn !== undefined && slot.requestedOn.includes(conn)) continue;
     if (conn !== undefined && callsOn(links, conn) >= WINDOW) {
       isBusy ||= rank === TALKING;
       continue;
@@ -115,20 +115,20 @@ export function giverOf(state: ReaderState, givers: Givers, slot: Slot, now: Now
     bestRank = rank;
   }
   if (isBusy && bestRank > TALKING) return "busy";
-  if (slot.asked.length > 0 && bestRank >= SILENT) return "none";
+  if (slot.requestedOn.length > 0 && bestRank >= SILENT) return "none";
   const conn = best === null ? null : connectionTo(links, best, mono, out);
   if (best !== null && conn !== null) {
-    const line = givers.lines.get(conn);
-    if (line === undefined) givers.lines.set(conn, { address: best, way: "number", heardAt: mono });
-    else if (callsOn(links, conn) === 0) line.heardAt = mono;
+    const line = givers.connections.get(conn);
+    if (line === undefined) givers.connections.set(conn, { address: best, method: "number", lastActiveAt: mono });
+    else if (callsOn(links, conn) === 0) line.lastActiveAt = mono;
     return conn;
   }
-  if (slot.asked.length > 0 || state.resolving > 0 || lookUp(state, out)) return "none";
+  if (slot.requestedOn.length > 0 || state.resolving > 0 || lookUp(state, out)) return "none";
   if (givers.known.length === 0) lookAgain(state, givers, now, out);
   if (slot.refusals.length === 0) return "none";
   const isFinal = slot.refusals.every((each) => each.isFinal);
   const goneAt = mono + (isUnreached || best !== null ? LOST_MS : isFinal ? 0 : GONE_MS);
-  slot.restsUntil = (mono + AGAIN_MS) as MonoMs;
+  slot.backoffUntil = (mono + AGAIN_MS) as MonoMs;
   slot.goneAt = Math.min(slot.goneAt ?? Infinity, goneAt) as MonoMs;
   return "none";
 }
@@ -142,11 +142,11 @@ function isRefused({ refusals }: Slot, address: Address): boolean {
 /**
  * Chooses between requesting by number and by hash: the method that last worked, unless it was refused for this block.
  */
-export function wayTo({ links }: ReaderState, { lines }: Givers, { refusals }: Slot, conn: ConnId): Way {
+export function wayTo({ links }: ReaderState, { connections: lines }: Givers, { refusals }: Slot, conn: ConnId): Way {
   const line = lines.get(conn);
   if (line === undefined || !speaks(links, conn, "many-blocks")) return "hash";
   const refusal = refusals.find(({ address }) => address === line.address);
-  return refusal === undefined ? line.way : refusal.of === "number" ? "hash" : "number";
+  return refusal === undefined ? line.method : refusal.of === "number" ? "hash" : "number";
 }
 
 /**
@@ -161,7 +161,7 @@ export function partFor(
   first: Slot,
   conn: ConnId,
 ): readonly Slot[] {
-  const address = givers.lines.get(conn)?.address;
+  const address = givers.connections.get(conn)?.address;
   const part: Slot[] = [];
   let bytes = 0;
   for (let slot: Slot | null = first; slot !== null; slot = nextToAsk(fetching)) {
@@ -170,7 +170,7 @@ export function partFor(
     const isFull = part.length === BLOCKS_ASKED_MAX || bytes > PART_BYTES;
     const isOther = way === "hash" || address === undefined || isRefused(slot, address);
     if (part.length > 0 && (isFull || isOther)) break;
-    slot.asked = [...slot.asked, conn];
+    slot.requestedOn = [...slot.requestedOn, conn];
     part.push(slot);
     if (way === "hash") break;
   }
@@ -187,16 +187,16 @@ export function refusedBy(
   now: Now,
   out: Effect[],
 ): void {
-  const address = givers.lines.get(conn)?.address;
+  const address = givers.connections.get(conn)?.address;
   if (address === undefined || state.fetching === null) return;
-  slot.asked = slot.asked.filter((each) => each !== conn);
+  slot.requestedOn = slot.requestedOn.filter((each) => each !== conn);
   const { of } = refusal;
   const both: readonly Refusal["of"][] =
     of === "hash" && !speaks(state.links, conn, "many-blocks") ? (["hash", "number"] as const) : [of];
   slot.refusals = [...slot.refusals, ...both.map((each) => ({ ...refusal, address, of: each }))];
   askAgain(state.fetching, slot);
   if (of !== "forged") return;
-  givers.liars.set(address, (now.mono + LIAR_MS) as MonoMs);
+  givers.penalisedUntil.set(address, (now.mono + LIAR_MS) as MonoMs);
   leave(state, givers, conn, now, out);
 }
 
@@ -207,15 +207,15 @@ function leave(state: ReaderState, givers: Givers, conn: ConnId, now: Now, out: 
   lineClosed(state, givers, conn, now);
 }
 
-export function lineClosed(state: ReaderState, { lines }: Givers, conn: ConnId, { mono }: Now): void {
+export function lineClosed(state: ReaderState, { connections: lines }: Givers, conn: ConnId, { mono }: Now): void {
   closed(state.links, conn, mono);
   lines.delete(conn);
   if (state.fetching !== null) release(state.fetching, conn);
 }
 
-export function heardFrom({ lines }: Givers, conn: ConnId, { mono }: Now): void {
+export function heardFrom({ connections: lines }: Givers, conn: ConnId, { mono }: Now): void {
   const line = lines.get(conn);
-  if (line !== undefined) line.heardAt = mono;
+  if (line !== undefined) line.lastActiveAt = mono;
 }
 
 /**
@@ -235,19 +235,19 @@ export function wakeGivers(
   for (const slot of fetching.slots.values()) {
     if (slot.until !== null && now.mono >= slot.until) {
       answerWanted(fetching, slot, refused("deadline"), out);
-    } else if (!endGone(fetching, slot, now, out) && slot.checked === null && slot.asked.length > 0) {
-      if (slot.asked.every((conn) => isSilent(links, givers.lines.get(conn), conn, now.mono)))
+    } else if (!endGone(fetching, slot, now, out) && slot.receivedOn === null && slot.requestedOn.length > 0) {
+      if (slot.requestedOn.every((conn) => isSilent(links, givers.connections.get(conn), conn, now.mono)))
         stalled.push(slot);
     }
   }
-  if (fetching.resting.length > 0) lookAgain(state, givers, now, out);
+  if (fetching.inBackoff.length > 0) lookAgain(state, givers, now, out);
   wakeResting(fetching, now.mono);
   return stalled;
 }
 
 /** Fails a block that all servers have kept refusing until its `goneAt` time. Returns true if it did. */
 export function endGone(fetching: Fetching, slot: Slot, { mono }: Now, out: Effect[]): boolean {
-  const { checked, asked, goneAt, refusals } = slot;
+  const { receivedOn: checked, requestedOn: asked, goneAt, refusals } = slot;
   if (checked !== null || asked.length > 0 || goneAt === null || mono < goneAt) return false;
   const isForged = refusals.some(({ of }) => of === "forged");
   const code = refusals.some(({ isForbidden }) => isForbidden === true) ? "may_not_read" : "gone";

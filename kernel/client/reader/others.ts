@@ -19,14 +19,14 @@ const OTHERS_MAX = 4;
 
 /** Queues a random sample of the peers that a server has reported. */
 export function named(state: ReaderState, teller: Address, { hosts, details }: HostList): void {
-  const { config, others, prng } = state;
+  const { config, discovered: others, prng } = state;
   if (!config.asksOthers) return;
   for (const text of shuffle(prng, [...hosts.values()])) {
     if (others.names.size >= OTHERS_MAX) return;
     const name = toldBy(teller, text, details?.port);
     if (others.names.has(name)) continue;
     others.names.add(name);
-    others.waiting.push(name);
+    others.unresolved.push(name);
   }
 }
 
@@ -34,21 +34,21 @@ export function named(state: ReaderState, teller: Address, { hosts, details }: H
 export function lookUpGiven(state: ReaderState, out: Effect[]): void {
   for (const name of state.config.entryPoints) {
     state.resolving += 1;
-    out.push({ kind: "resolve", op: operation(state, { kind: "resolve", isTold: false }), name });
+    out.push({ kind: "resolve", op: operation(state, { kind: "resolve", isDiscovered: false }), name });
   }
 }
 
 /** Starts resolving the queued peer names. Returns true if there were any. */
 export function lookUp(state: ReaderState, out: Effect[]): boolean {
-  const names = state.others.waiting.splice(0);
+  const names = state.discovered.unresolved.splice(0);
   for (const name of names) {
     state.resolving += 1;
-    out.push(resolveTold(operation(state, { kind: "resolve", isTold: true }), name));
+    out.push(resolveTold(operation(state, { kind: "resolve", isDiscovered: true }), name));
   }
   return names.length > 0;
 }
 
-export function lookedUp({ initial, others, untried }: ReaderState, addresses: readonly Address[]): void {
+export function lookedUp({ initial, discovered: others, untried }: ReaderState, addresses: readonly Address[]): void {
   for (const address of withoutNear(addresses, initial)) {
     if (initial.has(address) || others.addresses.has(address)) continue;
     if (others.addresses.size >= OTHERS_MAX) return;

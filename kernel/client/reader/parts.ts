@@ -23,7 +23,7 @@ const SLOW_MS = 100;
 
 /** Queues the next blocks once the window has capacity for a whole batch. */
 export function fillParts(fetching: Fetching, { blockCount, totalBytes }: PackedIndex): void {
-  const usual = Math.floor((fetching.partBytes * blockCount) / Math.max(1, totalBytes));
+  const usual = Math.floor((fetching.batchBytes * blockCount) / Math.max(1, totalBytes));
   const blocks = Math.min(BLOCKS_ASKED_MAX, Math.max(1, usual));
   const window = Math.max(WINDOW, PARTS_AT_ONCE * blocks);
   if (fetching.slots.size + blocks <= window) fill(fetching, window);
@@ -38,7 +38,7 @@ export function nextPart(
   bytesMax: number,
 ): readonly Slot[] {
   const part: Slot[] = [];
-  let room = Math.min(bytesMax, fetching.partBytes);
+  let room = Math.min(bytesMax, fetching.batchBytes);
   for (
     let slot: Slot | null = first;
     slot !== null && part.length < BLOCKS_ASKED_MAX;
@@ -46,7 +46,7 @@ export function nextPart(
   ) {
     room -= placeOfBlock(index, slot.block).length;
     if (room < 0 && part.length > 0) break;
-    slot.asked = [conn];
+    slot.requestedOn = [conn];
     part.push(slot);
   }
   return part;
@@ -54,9 +54,9 @@ export function nextPart(
 
 /** Adjusts the batch size from the time since the previous response. */
 export function partCame(fetching: Fetching, bytesMax: number, now: MonoMs): void {
-  const { partBytes, answeredAt } = fetching;
-  fetching.answeredAt = now;
+  const { batchBytes: partBytes, lastResponseAt: answeredAt } = fetching;
+  fetching.lastResponseAt = now;
   if (answeredAt === null) return;
-  if (now - answeredAt <= QUICK_MS) fetching.partBytes = Math.min(bytesMax, 2 * partBytes);
-  if (now - answeredAt > SLOW_MS) fetching.partBytes = Math.max(CREDIT_UNIT_BYTES, partBytes / 2);
+  if (now - answeredAt <= QUICK_MS) fetching.batchBytes = Math.min(bytesMax, 2 * partBytes);
+  if (now - answeredAt > SLOW_MS) fetching.batchBytes = Math.max(CREDIT_UNIT_BYTES, partBytes / 2);
 }

@@ -11,7 +11,7 @@ import { ANSWER_MS, giveUp, type ReaderState, type Tag } from "./state.ts";
 export function leaveSilent(state: ReaderState, out: Effect[]): void {
   const address = state.conn === null ? undefined : state.links.conns.get(state.conn)?.address;
   if (address === undefined) return;
-  state.patience.silent.push(address);
+  state.unresponsive.servers.push(address);
   state.links.failures.delete(address); // the timeout was enough of a backoff
   giveUp(state, "unreachable", "no response", out);
 }
@@ -20,9 +20,9 @@ export function leaveSilent(state: ReaderState, out: Effect[]): void {
  * Extends the response timeout. On a retry only a block does so, or a server that sends just its index would be retried
  * forever.
  */
-export function answerCame({ patience }: ReaderState, { what }: Tag, now: Now): void {
-  if (typeof what === "number") patience.isAgain = false;
-  if (!patience.isAgain) patience.until = (now.mono + ANSWER_MS) as MonoMs;
+export function answerCame({ unresponsive: patience }: ReaderState, { what }: Tag, now: Now): void {
+  if (typeof what === "number") patience.isRetrying = false;
+  if (!patience.isRetrying) patience.until = (now.mono + ANSWER_MS) as MonoMs;
 }
 
 /**
@@ -30,10 +30,10 @@ export function answerCame({ patience }: ReaderState, { what }: Tag, now: Now): 
  * retry.
  */
 export function askSilentAgain(state: ReaderState, now: Now): boolean {
-  const { patience, links, untried } = state;
-  if (patience.silent.length === 0 || !isPatient(state, now)) return false;
-  patience.isAgain = true;
-  if (links.conns.size === 0) untried.push(...patience.silent.splice(0, 1));
+  const { unresponsive: patience, links, untried } = state;
+  if (patience.servers.length === 0 || !isPatient(state, now)) return false;
+  patience.isRetrying = true;
+  if (links.conns.size === 0) untried.push(...patience.servers.splice(0, 1));
   return true;
 }
 
@@ -41,7 +41,7 @@ export function askSilentAgain(state: ReaderState, now: Now): boolean {
  * Returns true if we should keep waiting for the only known server, because a new request would just restart its work.
  */
 export function awaitsOnlyServer(state: ReaderState, now: Now): boolean {
-  const isOnly = state.initial.size === 1 && state.resolving === 0 && state.others.names.size === 0;
+  const isOnly = state.initial.size === 1 && state.resolving === 0 && state.discovered.names.size === 0;
   return isOnly && isPatient(state, now);
 }
 
@@ -49,7 +49,7 @@ export function awaitsOnlyServer(state: ReaderState, now: Now): boolean {
  * Returns true if unresponsive servers are still worth waiting for. This never applies to a mount, which has its own
  * timeouts.
  */
-function isPatient({ config, patience, failures }: ReaderState, now: Now): boolean {
+function isPatient({ config, unresponsive: patience, failures }: ReaderState, now: Now): boolean {
   if (config.wanted.kind === "blocks" || now.mono >= patience.until) return false;
   return failures.every(({ code }) => code === "unreachable");
 }

@@ -14,13 +14,13 @@ export type Slot = {
   /** When the request for this block fails with a timeout. Null if only the reader's overall deadline applies. */
   readonly until: MonoMs | null;
   /** Connections on which a request for this block is in flight. */
-  asked: readonly ConnId[];
+  requestedOn: readonly ConnId[];
   /** The connection that delivered the block, while the block is being verified or written. */
-  checked: ConnId | null;
+  receivedOn: ConnId | null;
   /** The refusals that servers have returned for this block. */
   refusals: readonly Refusal[];
   /** When the backoff ends and the block may be requested again. */
-  restsUntil: MonoMs | null;
+  backoffUntil: MonoMs | null;
   /** When the block is reported as gone, if all servers still refuse it. */
   goneAt: MonoMs | null;
 };
@@ -48,8 +48,8 @@ export type Fetching = {
   /** Slots to request, in order. It may hold stale entries for slots that have since been requested or delivered. */
   readonly queue: Slot[];
   /** Read-ahead slots, which are requested only when `queue` is empty. */
-  readonly ahead: Slot[];
-  resting: Slot[];
+  readonly readAhead: Slot[];
+  inBackoff: Slot[];
   readonly first: number;
   /** The first block of the file or tree that has not been queued yet, followed by the end of its block range. */
   next: number;
@@ -58,10 +58,10 @@ export type Fetching = {
   readonly blocks: Map<number, Uint8Array>;
   /** Bytes received so far, followed by the count in the last progress report. */
   bytes: number;
-  told: number;
+  reportedBytes: number;
   /** Current size limit of a batched request for a file or tree, followed by the time of the last response. */
-  partBytes: number;
-  answeredAt: MonoMs | null;
+  batchBytes: number;
+  lastResponseAt: MonoMs | null;
   /** A connection whose server refused a request by block number, so that we request blocks by hash instead. */
   byHash: ConnId | null;
 };
@@ -70,23 +70,23 @@ export function createFetching(first: number, count: number): Fetching {
   return {
     slots: new Map(),
     queue: [],
-    ahead: [],
-    resting: [],
+    readAhead: [],
+    inBackoff: [],
     first,
     next: first,
     end: first + count,
     blocks: new Map(),
     bytes: 0,
-    told: -1,
-    partBytes: CREDIT_UNIT_BYTES,
-    answeredAt: null,
+    reportedBytes: -1,
+    batchBytes: CREDIT_UNIT_BYTES,
+    lastResponseAt: null,
     byHash: null,
   };
 }
 
 /** Queues a block. A repeated request keeps the original deadline, or an application could wait forever. */
 export function want(
-  { slots, queue, ahead }: Fetching,
+  { slots, queue, readAhead: ahead }: Fetching,
   block: number,
   until: MonoMs | null,
   isAhead: boolean,
@@ -95,10 +95,10 @@ export function want(
   const slot = known ?? {
     block,
     until,
-    asked: [],
-    checked: null,
+    requestedOn: [],
+    receivedOn: null,
     refusals: [],
-    restsUntil: null,
+    backoffUntil: null,
     goneAt: null,
   };
   if (known === undefined) slots.set(block, slot);
@@ -113,7 +113,7 @@ export function fill(fetching: Fetching, window: number): void {
 }
 
 /** Returns the next slot to request. The slot stays at the head of the queue until it is requested or removed. */
-export function nextToAsk({ slots, queue, ahead }: Fetching): Slot | null {
+export function nextToAsk({ slots, queue, readAhead: ahead }: Fetching): Slot | null {
   for (const list of [queue, ahead]) {
     for (let [slot] = list; slot !== undefined; [slot] = list) {
       if (slots.get(slot.block) === slot && isOpen(slot)) return slot;
@@ -123,33 +123,33 @@ export function nextToAsk({ slots, queue, ahead }: Fetching): Slot | null {
   return null;
 }
 
-function isOpen({ asked, checked }: Slot): boolean {
+function isOpen({ requestedOn: asked, receivedOn: checked }: Slot): boolean {
   return asked.length === 0 && checked === null;
 }
 
 /** Moves the slot that `nextToAsk` returned into backoff, because no server can supply its block now. */
-export function rest({ queue, ahead, resting }: Fetching, slot: Slot): void {
+export function rest({ queue, readAhead: ahead, inBackoff: resting }: Fetching, slot: Slot): void {
   if (queue[0] === slot) queue.shift();
   else ahead.shift();
   if (!resting.includes(slot)) resting.push(slot); // it may have been queued twice
 }
 
 /** Cancels a block's request on `conn`. Unless another request is in flight, the block backs off until `until`. */
-export function putOff({ resting }: Fetching, slot: Slot, conn: ConnId, until: MonoMs): void {
-  slot.asked = slot.asked.filter((each) => each !== conn);
+export function putOff({ inBackoff: resting }: Fetching, slot: Slot, conn: ConnId, until: MonoMs): void {
+  slot.requestedOn = slot.requestedOn.filter((each) => each !== conn);
   if (!isOpen(slot)) return;
-  slot.restsUntil = until;
+  slot.backoffUntil = until;
   if (!resting.includes(slot)) resting.push(slot);
 }
 
 /** Requeues the slots whose backoff has ended, and forgets their refusals except for corrupt data. */
 export function wakeResting(fetching: Fetching, now: MonoMs): void {
-  const { resting } = fetching;
-  const isDue = ({ restsUntil }: Slot): boolean => restsUntil === null || now >= restsUntil;
-  fetching.resting = resting.filter((slot) => !isDue(slot));
+  const { inBackoff: resting } = fetching;
+  const isDue = ({ backoffUntil: restsUntil }: Slot): boolean => restsUntil === null || now >= restsUntil;
+  fetching.inBackoff = resting.filter((slot) => !isDue(slot));
   for (const slot of resting.filter(isDue).toReversed()) {
     slot.refusals = slot.refusals.filter(({ of }) => of === "forged");
-    slot.restsUntil = null;
+    slot.backoffUntil = null;
     fetching.queue.unshift(slot);
   }
 }
@@ -158,8 +158,8 @@ export function wakeResting(fetching: Fetching, now: MonoMs): void {
 export function release(fetching: Fetching, conn: ConnId): void {
   const open: Slot[] = [];
   for (const slot of fetching.slots.values()) {
-    if (!slot.asked.includes(conn)) continue;
-    slot.asked = slot.asked.filter((each) => each !== conn);
+    if (!slot.requestedOn.includes(conn)) continue;
+    slot.requestedOn = slot.requestedOn.filter((each) => each !== conn);
     if (isOpen(slot)) open.push(slot);
   }
   fetching.queue.unshift(...open);
@@ -167,12 +167,12 @@ export function release(fetching: Fetching, conn: ConnId): void {
 
 /** Requeues a block that did not fit into the response on `conn`. */
 export function notGiven({ queue }: Fetching, slot: Slot, conn: ConnId): void {
-  slot.asked = slot.asked.filter((each) => each !== conn);
+  slot.requestedOn = slot.requestedOn.filter((each) => each !== conn);
   if (isOpen(slot)) queue.unshift(slot);
 }
 
 /** Discards the data that was received for a block, and requeues the block unless another request is in flight. */
 export function askAgain({ queue }: Fetching, slot: Slot): void {
-  slot.checked = null;
+  slot.receivedOn = null;
   if (isOpen(slot)) queue.unshift(slot);
 }

@@ -123,7 +123,7 @@ export type Tag = {
 };
 export type Waiting =
   /** A DNS lookup of either an entry point or a peer name that a server has reported. */
-  | { readonly kind: "resolve"; readonly isTold: boolean }
+  | { readonly kind: "resolve"; readonly isDiscovered: boolean }
   | { readonly kind: "sum" }
   | { readonly kind: "join"; readonly conn: ConnId; readonly hosts: Hosts }
   /**
@@ -172,9 +172,9 @@ export type Timing = {
 export type Givers = {
   /** Server addresses in order of preference. */
   readonly known: Address[];
-  readonly lines: Map<ConnId, Line>;
+  readonly connections: Map<ConnId, Line>;
   /** Servers that sent corrupt data, each with the time until which it is used only as a last resort. */
-  readonly liars: Map<Address, MonoMs>;
+  readonly penalisedUntil: Map<Address, MonoMs>;
   /** The earliest time for the next DNS lookup of the entry points. */
   resolveAt: MonoMs;
 };
@@ -182,15 +182,15 @@ export type Givers = {
 export type Line = {
   readonly address: Address;
   /** The lookup method of the last successful block request on this connection. */
-  way: Way;
+  method: Way;
   /** When data last arrived, or when a request was sent on the idle connection, whichever is later. */
-  heardAt: MonoMs;
+  lastActiveAt: MonoMs;
 };
 
 /** Peers that servers have reported: all their names, the names still to be resolved, and the resolved addresses. */
 export type Others = {
   readonly names: Set<ToldName>;
-  readonly waiting: ToldName[];
+  readonly unresolved: ToldName[];
   readonly addresses: Set<Address>;
 };
 
@@ -203,14 +203,14 @@ export type ReaderState = {
   readonly untried: Address[];
   /** The addresses of the entry points that the user gave. */
   readonly initial: Set<Address>;
-  readonly others: Others;
+  readonly discovered: Others;
   /** Servers to retry shortly, because they seemed to be switching to another version. */
-  readonly again: Address[];
-  againAt: MonoMs;
+  readonly retryQueue: Address[];
+  retryAt: MonoMs;
   /**
    * The servers that timed out, how long we keep waiting for them, and whether retries have begun. See `patience.ts`.
    */
-  readonly patience: { readonly silent: Address[]; until: MonoMs; isAgain: boolean };
+  readonly unresponsive: { readonly servers: Address[]; until: MonoMs; isRetrying: boolean };
   resolving: number;
   /** The connection to the current server. */
   conn: ConnId | null;
@@ -225,21 +225,21 @@ export type ReaderState = {
   /** True if the current server sent the index in `found` and has not refused any of its blocks. */
   current: boolean;
   fetching: Fetching | null;
-  timing: Timing | null;
+  mtimeFetch: Timing | null;
   /** The modification time of each entry in Unix milliseconds, or null if no server has supplied them. */
   times: Float64Array | null;
   /** The block sources of a long-lived reader. Null until it is ready, and for other readers. */
-  givers: Givers | null;
+  blockSources: Givers | null;
   finishing: boolean;
   /** True while the partial copy of a replaced version is being deleted. */
-  renewing: boolean;
+  isRestarting: boolean;
   readonly failures: { readonly code: ReadingCode; readonly detail: string; readonly text?: Uint8Array }[];
   deadline: MonoMs;
   tickAt: MonoMs;
   nextOp: number;
   started: boolean;
-  ending: Reading | null;
-  reading: Reading | null;
+  pendingResult: Reading | null;
+  result: Reading | null;
 };
 
 /** How long a read command waits for a response from any server. */
@@ -260,10 +260,10 @@ export function createReader(config: ReaderConfig, seed: string, now: Now): Read
     waiting: new Map(),
     untried: [],
     initial: new Set(),
-    others: { names: new Set(), waiting: [], addresses: new Set() },
-    again: [],
-    againAt: now.mono,
-    patience: { silent: [], until: (now.mono + ANSWER_MS) as MonoMs, isAgain: false },
+    discovered: { names: new Set(), unresolved: [], addresses: new Set() },
+    retryQueue: [],
+    retryAt: now.mono,
+    unresponsive: { servers: [], until: (now.mono + ANSWER_MS) as MonoMs, isRetrying: false },
     resolving: 0,
     conn: null,
     sums: null,
@@ -271,18 +271,18 @@ export function createReader(config: ReaderConfig, seed: string, now: Now): Read
     found: null,
     current: false,
     fetching: null,
-    timing: null,
+    mtimeFetch: null,
     times: null,
-    givers: null,
+    blockSources: null,
     finishing: false,
-    renewing: false,
+    isRestarting: false,
     failures: [],
     deadline: (now.mono + config.deadlineMs) as MonoMs,
     tickAt: now.mono,
     nextOp: 1,
     started: false,
-    ending: null,
-    reading: null,
+    pendingResult: null,
+    result: null,
   };
 }
 
@@ -305,7 +305,7 @@ export function giveUp(
   const address = state.links.conns.get(conn)?.address;
   const detail = address === undefined || why === "" ? why : `${address}: ${why}`;
   state.failures.push({ code, detail, ...(text === undefined ? {} : { text }) });
-  if (PASSING.includes(code) && address !== undefined) state.again.push(address);
+  if (PASSING.includes(code) && address !== undefined) state.retryQueue.push(address);
   out.push({ kind: "close", conn });
   state.conn = null;
   state.candidate = null;
@@ -315,10 +315,10 @@ export function giveUp(
 
 /** Ends the read with the given result, after deleting any partly downloaded tree. */
 export function end(state: ReaderState, reading: Reading, out: Effect[]): void {
-  if (state.ending !== null) return;
-  state.ending = reading;
+  if (state.pendingResult !== null) return;
+  state.pendingResult = reading;
   for (const conn of state.links.conns.keys()) out.push({ kind: "close", conn });
-  if (state.renewing) return; // the partial tree is already being deleted
+  if (state.isRestarting) return; // the partial tree is already being deleted
   if (reading.ok || state.config.wanted.kind !== "tree" || state.fetching === null)
     return stopped(state, out);
   dropWhenStill(state, out);
@@ -328,7 +328,7 @@ export function end(state: ReaderState, reading: Reading, out: Effect[]): void {
 export function beginAnew(state: ReaderState, found: Found, out: Effect[]): void {
   state.found = found;
   state.fetching = null;
-  state.renewing = true;
+  state.isRestarting = true;
   dropWhenStill(state, out);
 }
 
@@ -342,6 +342,6 @@ export function dropWhenStill(state: ReaderState, out: Effect[]): void {
 }
 
 export function stopped(state: ReaderState, out: Effect[]): void {
-  state.reading = state.ending;
+  state.result = state.pendingResult;
   out.push({ kind: "stopped" });
 }

@@ -56,7 +56,7 @@ export function machinesOf(state: SurveyState, path: VPath | null): readonly Sur
  * second does not respond. An unresponsive address is assumed to be a former one, unless a peer has seen both in use at
  * once.
  */
-function areOne({ copies }: SurveyState, first: Server, second: Server): boolean {
+function areOne({ duplicateIdAddresses: copies }: SurveyState, first: Server, second: Server): boolean {
   if (second.phase === "done") return (first.page?.run ?? null) === (second.page?.run ?? null);
   return ![...second.names].some((name) => copies.has(name));
 }
@@ -93,7 +93,7 @@ function countNames(
 }
 
 /** Returns all names of a server, as they appear in the user's arguments and in peer lists. */
-function namesOf({ silent, heard }: SurveyState, { names }: Server): readonly string[] {
+function namesOf({ silent, sightings: heard }: SurveyState, { names }: Server): readonly string[] {
   const told = [...names].flatMap((name) =>
     [silent.get(name)?.name ?? [], heard.get(name)?.name ?? []].flat(),
   );
@@ -130,7 +130,7 @@ function rowOf(
     refused: answered ? server.refused : null,
     problems: answered ? hindrances(page?.problems ?? [], path) : [],
     aheadMs: answered ? server.aheadMs : null,
-    namesSilent: answered && (page?.silent ?? null) !== null,
+    reportsSilentPeers: answered && (page?.silent ?? null) !== null,
     features: answered ? (page?.features ?? []) : [],
     silence: silenceOf(state, server),
     isHeard: isMostlyHeard(state, server),
@@ -156,11 +156,11 @@ function routeOf(
 }
 
 function relayObstacleOf(state: SurveyState, server: Server): RelayObstacle | null {
-  if (server.hasAnswered) return null;
+  if (server.hasResponded) return null;
   const status = server.relayedErrors.get("/status/");
   if (status === 404) return "target_too_old";
   if (status === 426) return "target_closed";
-  const isRunning = (heardOf(state, server)?.hearers ?? 0) > 0 && isMostlyHeard(state, server);
+  const isRunning = (heardOf(state, server)?.witnessCount ?? 0) > 0 && isMostlyHeard(state, server);
   return isRunning && state.relays.length === 0 && !state.hasDirectPeer ? "relay_too_old" : null;
 }
 
@@ -189,7 +189,7 @@ function silenceOf(state: SurveyState, server: Server): Silence | null {
     since: since === "" ? null : since,
     contact: answered
       ? "tcp_only"
-      : server.hasAnswered
+      : server.hasResponded
         ? "slow"
         : before?.isSpeaking === true
           ? "udp_only"
@@ -223,11 +223,11 @@ const KEY_OF = "key of ";
 function isDeaf(by: Server, server: Server, heard: Heard | undefined): boolean {
   if (!hearsNone(by)) return false;
   const missesSeveral = by.page?.problems.some(isCutOff) === true && (by.page.silent?.length ?? 0) > 1;
-  return (heard?.hearers ?? 0) > 0 || (missesSeveral && !hearsNone(server));
+  return (heard?.witnessCount ?? 0) > 0 || (missesSeveral && !hearsNone(server));
 }
 
 function hearsNone({ page }: Server): boolean {
-  return page !== null && (page.knowsNone || page.problems.some(isCutOff));
+  return page !== null && (page.hasSeenNoPeers || page.problems.some(isCutOff));
 }
 
 function nameOf({ page, address }: Server): string {
@@ -240,7 +240,7 @@ function isMostlyHeard(state: SurveyState, server: Server): boolean {
   // Ignore reports from an isolated server, whose own row already shows the `network` problem.
   const isExcused = (by: Server): boolean =>
     by.page?.problems.some(isCutOff) === true && isDeaf(by, server, heard);
-  return (heard?.hearers ?? 0) >= (unheard?.by ?? []).filter((by) => !isExcused(by)).length;
+  return (heard?.witnessCount ?? 0) >= (unheard?.by ?? []).filter((by) => !isExcused(by)).length;
 }
 
 function holdingsOf({ config }: SurveyState, { listings, downloading }: Server): readonly Holding[] {

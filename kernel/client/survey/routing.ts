@@ -72,7 +72,7 @@ export function isPastFirstAttempts(state: SurveyState, server: Server): boolean
 function advanceDirect(state: SurveyState, server: Server, out: Effect[]): void {
   const { direct } = server;
   if (direct.state === "retryable" && direct.inFlight.size === 0) {
-    const attemptsMax = server.hasAnswered && !direct.hasTimedOut ? BALANCED_ATTEMPTS_MAX : ATTEMPTS_MAX;
+    const attemptsMax = server.hasResponded && !direct.hasTimedOut ? BALANCED_ATTEMPTS_MAX : ATTEMPTS_MAX;
     if (direct.attempts < attemptsMax && !isAlias(state, server)) beginAttempt(state, server, direct);
     else direct.state = "failed";
   }
@@ -119,7 +119,7 @@ function needsRelay(state: SurveyState, server: Server, now: Now): boolean {
 function hasUsedHeadStart(state: SurveyState, server: Server, now: Now): boolean {
   if (!state.hasRelayedPeer || state.hasDirectPeer) return false;
   return (
-    !server.hasAnswered && !state.initial.has(server.address) && now.mono - server.askedAt >= HEAD_START_MS
+    !server.hasResponded && !state.initial.has(server.address) && now.mono - server.firstRequestAt >= HEAD_START_MS
   );
 }
 
@@ -185,7 +185,7 @@ export function relaysFor(state: SurveyState, server: Server): readonly Server[]
 }
 
 export function relayTargetOf(state: SurveyState, server: Server): RelayTarget {
-  const listed = [...server.names].find((name) => state.told.has(name)) as Address | undefined;
+  const listed = [...server.names].find((name) => state.reportedAddresses.has(name)) as Address | undefined;
   return { address: listed ?? server.address, machine: server.responder ?? expectedMachine(state, server) };
 }
 
@@ -196,7 +196,7 @@ export function expectedMachine(state: SurveyState, server: Server): MachineId |
   return state.initial.has(server.address) ? null : (heardOf(state, server)?.machine ?? null);
 }
 
-export function heardOf({ heard }: SurveyState, { names }: Server): Heard | undefined {
+export function heardOf({ sightings: heard }: SurveyState, { names }: Server): Heard | undefined {
   return [...names].flatMap((name) => heard.get(name) ?? [])[0];
 }
 
@@ -209,7 +209,7 @@ function isReportedSilent({ silent }: SurveyState, { names }: Server): boolean {
  */
 function isAlias(state: SurveyState, server: Server): boolean {
   const machine = expectedMachine(state, server);
-  const known = machine === null ? undefined : state.runners.get(machine);
+  const known = machine === null ? undefined : state.byMachine.get(machine);
   if (known === undefined || known === server || known.phase !== "done" || known.isBalancer) return false;
-  return server.responder === null && ![...server.names].some((name) => state.copies.has(name));
+  return server.responder === null && ![...server.names].some((name) => state.duplicateIdAddresses.has(name));
 }

@@ -55,7 +55,7 @@ export type Surveyed = {
   /** How far the server's clock is ahead of ours, or null if it did not report its time. */
   readonly aheadMs: number | null;
   /** True if the server reports its silent peers, so that the survey can discover them too. */
-  readonly namesSilent: boolean;
+  readonly reportsSilentPeers: boolean;
   /** The protocol extensions beyond 0.6.12 that the server supports. */
   readonly features: readonly string[];
   /** Peers' reports about this server if it did not respond or some of them cannot see it. Otherwise null. */
@@ -96,7 +96,7 @@ export type Server = {
   readonly names: Set<string>;
   phase: "waiting" | "asked" | "done" | "silent";
   /** When the first request to this server was sent. */
-  askedAt: MonoMs;
+  firstRequestAt: MonoMs;
   /** The pages that are still needed. A listing page maps to its base directory, any other page to null. */
   readonly needed: Map<string, VPath | null>;
   /** Optional pages for which the current route has returned an error status. */
@@ -123,9 +123,9 @@ export type Server = {
    */
   readonly relayBackoff: { until: MonoMs; count: number };
   /** True once the server has sent at least one page. */
-  hasAnswered: boolean;
+  hasResponded: boolean;
   /** True if the status page was fetched a second time because another server has the same machine ID. */
-  isAskedAgain: boolean;
+  isRechecked: boolean;
   page: ServerPage | null;
   aheadMs: number | null;
   /** The top-level virtual paths (`/key`) that the server is configured for, or null until it reports them. */
@@ -147,7 +147,7 @@ export type Heard = {
   readonly name: string;
   readonly lastHeard: string | null;
   /** The number of servers that have seen this peer recently. */
-  readonly hearers: number;
+  readonly witnessCount: number;
   /** The server that saw this peer most recently. */
   readonly by: Server;
   /** True if that server received more gossip from the peer during the survey. */
@@ -167,7 +167,7 @@ export type Unheard = {
 };
 
 export type Asked =
-  | { readonly kind: "resolve"; readonly name: string; readonly isTold: boolean }
+  | { readonly kind: "resolve"; readonly name: string; readonly isDiscovered: boolean }
   | PageRequest;
 
 export type PageRequest = {
@@ -187,20 +187,20 @@ export type SurveyState = {
   /** The addresses of the entry points that the user gave. */
   readonly initial: Set<Address>;
   /** The peer addresses that servers have reported, in their own notation. */
-  readonly told: Set<string>;
-  readonly heard: Map<string, Heard>;
+  readonly reportedAddresses: Set<string>;
+  readonly sightings: Map<string, Heard>;
   /** The addresses that at least one server reports as silent. */
   readonly silent: Map<string, Unheard>;
   /** The addresses of servers that share their machine ID with another server. */
-  readonly copies: Set<string>;
+  readonly duplicateIdAddresses: Set<string>;
   /** For each machine ID, the server that most recently responded with it. */
-  readonly runners: Map<MachineId, Server>;
+  readonly byMachine: Map<MachineId, Server>;
   /** True once the final recheck of the peer lists has started. */
-  hasListened: boolean;
+  hasRecheckedPeers: boolean;
   /** The top-level virtual paths (`/key`) that each machine is configured for, according to its peers. */
   readonly configured: Map<string, ReadonlySet<unknown>>;
   /** The number of servers from which `/cluster/configs/` has been requested. */
-  configsAsked: number;
+  configRequests: number;
   readonly waiting: Map<OpId, Asked>;
   /** Some of the servers that can relay, in the order in which they responded. */
   readonly relays: Server[];

@@ -69,7 +69,7 @@ export function addressesOf(transfer: Transfer, machine: MachineId): readonly Ad
 
 /** Returns the address and host name under which reports show a machine. */
 export function nameOf(transfer: Transfer, machine: MachineId): ServerName {
-  const { cluster, discovered, done } = transfer;
+  const { cluster, discovered, receipts: done } = transfer;
   const seen = cluster.surveys.seen.get(transfer.job.path)?.byMachine.get(machine);
   const told = discovered.get(machine);
   const address = displayAddressOf(transfer, machine);

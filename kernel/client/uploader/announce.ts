@@ -85,9 +85,9 @@ function offer(
   if (signed === null || image === undefined) return;
   const line = state.links.conns.get(conn);
   if (transfer.conns.has(conn) || line?.open !== true) return;
-  if (now.mono < (transfer.occupied.get(line.address) ?? 0)) return;
+  if (now.mono < (transfer.busyUntil.get(line.address) ?? 0)) return;
   // Do not retry a superseded upload: 0.6.12 does not compare timestamps, so it would replace the newer version.
-  if (transfer.overtakenAt !== null && transfer.occupied.has(line.address)) return;
+  if (transfer.supersededAt !== null && transfer.busyUntil.has(line.address)) return;
   const upload = { path: job.path, image, ...signed };
   if (signed.canary !== undefined && !speaks(state.links, conn, "canary")) {
     refuseCanary(transfer, line.address, out);
@@ -157,27 +157,27 @@ export function response(
   const isWeak = transfer.job.mode === "append_weak";
   if (message.reason === ARRIVES && (isWeak || stopsRelease(transfer))) {
     // The server is downloading another image. Retry until it has committed or aborted that download.
-    if (!transfer.occupied.has(address))
+    if (!transfer.busyUntil.has(address))
       report(out, { type: "rejected", host: address, reason: ARRIVES, fatal: false, ...subject });
-    transfer.occupied.set(address, (now.mono + OCCUPIED_MS) as MonoMs);
+    transfer.busyUntil.set(address, (now.mono + OCCUPIED_MS) as MonoMs);
     transfer.conns.delete(conn);
     return;
   }
-  transfer.occupied.delete(address);
+  transfer.busyUntil.delete(address);
   const weak = isWeak && message.reason === EXISTS;
   if (message.accepted || weak) {
     transfer.conns.set(conn, "accepted");
     transfer.accepted.add(address);
     if (weak) {
       transfer.doneAt.add(address);
-      transfer.leftAsItIs = true;
+      transfer.foundExistingImage = true;
     }
     return report(out, { type: "accepted", host: address, ...subject });
   }
   const reason = message.reason ?? "unknown";
   const isBehind = saysBehind(transfer, reason);
   const fatal = !ELSEWHERE.includes(reason) && !isBehind;
-  if (OVERTAKEN.includes(reason)) transfer.overtakenAt ??= now.mono;
+  if (OVERTAKEN.includes(reason)) transfer.supersededAt ??= now.mono;
   if (reason === FUTURE && transfer.clocks === "alike") transfer.clocks = "wanted";
   transfer.conns.delete(conn);
   transfer.rejected.set(address, { reason, fatal });
@@ -200,7 +200,7 @@ export function notification(
     if (!knows(transfer, address)) continue;
     if (message.image !== subject.image) {
       // A receipt for another image does not count for ours, but it means that a weak append can be retried now.
-      if (transfer.job.mode === "append_weak") transfer.occupied.clear();
+      if (transfer.job.mode === "append_weak") transfer.busyUntil.clear();
       continue;
     }
     // If the server has not responded to us yet, this abort refers to another client's earlier upload of the same
@@ -212,7 +212,7 @@ export function notification(
     if (!message.forwarded) transfer.machineAt.set(address, machine);
     if (message.type === "AbortedImage") {
       const detail = message.detail === undefined ? {} : { detail: message.detail };
-      if (OVERTAKEN.includes(message.reason)) transfer.overtakenAt ??= now.mono;
+      if (OVERTAKEN.includes(message.reason)) transfer.supersededAt ??= now.mono;
       if (!transfer.aborted.has(machine))
         report(out, {
           type: "aborted",
@@ -235,13 +235,13 @@ export function notification(
       transfer.doneAt.add(address);
       transfer.rejected.delete(address); // the server was busy or aborted, but has since fetched the image from a peer
     }
-    if (message.hooks?.after === "failed") transfer.troubled.add(machine);
-    if (transfer.done.has(machine)) {
+    if (message.hooks?.after === "failed") transfer.hookFailed.add(machine);
+    if (transfer.receipts.has(machine)) {
       if (message.hooks !== undefined)
         report(out, { type: "hooks", machine, hooks: message.hooks, ...subject });
       continue;
     }
-    transfer.done.set(machine, host);
+    transfer.receipts.set(machine, host);
     transfer.aborted.delete(machine);
     if (message.forwarded) forgetRefusal(transfer, machine);
     report(out, {
@@ -255,7 +255,7 @@ export function notification(
       ...subject,
     });
     transfer.safe = true;
-    report(out, { type: "safe", servers: transfer.done.size, ...subject });
+    report(out, { type: "safe", servers: transfer.receipts.size, ...subject });
   }
 }
 

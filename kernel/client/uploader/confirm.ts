@@ -40,8 +40,8 @@ const SURVEYS_MIN = 3;
  * lost.
  */
 export function confirm(state: UploaderState, transfer: Transfer, now: Now, out: Effect[]): void {
-  if (state.config.confirm === null || transfer.done.size === 0) return;
-  const { questions, done, doneAt } = transfer;
+  if (state.config.confirm === null || transfer.receipts.size === 0) return;
+  const { confirmPolls: questions, receipts: done, doneAt } = transfer;
   for (const name of transfer.discovered.values()) lookUp(state, transfer.cluster, name, out);
   let open = [...questions.values()].filter((question) => question.open && now.mono < question.until).length;
   for (const [server, own] of serversOf(transfer)) {
@@ -98,7 +98,7 @@ export function confirmed(
   const address = state.links.conns.get(conn)?.address;
   const subject = subjectOf(transfer);
   if (address === undefined || subject === null) return;
-  const question = transfer.questions.get(address);
+  const question = transfer.confirmPolls.get(address);
   if (question !== undefined) Object.assign(question, { open: false, until: againAt(now, question.tries) });
   const responder = message.type === "GetIndexAt" ? (message.details?.machine ?? null) : null;
   if (responder !== null && !isMember(transfer, address, responder)) {
@@ -136,7 +136,7 @@ function isMember(
 export function isConfirmed(transfer: Transfer, wanted: Confirm): boolean {
   const open = [...serversOf(transfer)].filter(([server, own]) => !says(transfer, server, own));
   if (wanted === "all")
-    return transfer.confirmed.size > 0 && open.length === 0 && !transfer.isCrowded && areAllSeen(transfer);
+    return transfer.confirmed.size > 0 && open.length === 0 && !transfer.hasTooManyServers && areAllSeen(transfer);
   if (serversConfirmed(transfer) < wanted) return false;
   return !open.some(([, own]) => own.some((address) => mayYetHold(transfer, address)));
 }
@@ -146,7 +146,7 @@ export function isConfirmed(transfer: Transfer, wanted: Confirm): boolean {
  * seen.
  */
 function areAllSeen(transfer: Transfer): boolean {
-  const { seen, looks } = transfer.cluster.surveys;
+  const { seen, completedCount: looks } = transfer.cluster.surveys;
   const machines = seen.get(transfer.job.path)?.machines ?? [];
   const isAccountedFor = ({ machine, addresses, answered }: Surveyed): boolean =>
     confirmerOf(transfer, machine, addresses) !== null && (answered || looks >= SURVEYS_MIN);

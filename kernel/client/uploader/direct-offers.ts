@@ -17,13 +17,13 @@ import type { Transfer } from "./state.ts";
 export const DIRECT_OFFERS_MAX = 8;
 
 export function directOfferTargets(transfer: Transfer): readonly Address[] {
-  if (transfer.done.size === 0) return [];
+  if (transfer.receipts.size === 0) return [];
   const machines = transfer.cluster.surveys.seen.get(transfer.job.path)?.machines ?? [];
   return machines.filter((server) => needsOffer(transfer, server)).map(({ address }) => address);
 }
 
 function needsOffer(transfer: Transfer, server: Surveyed): boolean {
-  const { job, discovered, done, aborted, accepted, rejected, polls } = transfer;
+  const { job, discovered, receipts: done, aborted, accepted, rejected, polls } = transfer;
   if (!server.problems.some(({ about }) => about === `download ${job.path}`)) return false;
   if (!server.answered || server.relayedBy !== undefined || server.isMisrouted === true) return false;
   const machine = server.machine as MachineId;

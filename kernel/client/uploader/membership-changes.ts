@@ -89,8 +89,8 @@ function drop(
   if (machine !== null) setName(transfer, machine, null);
 }
 
-function isInUse({ told, servers }: SurveyState, address: string): boolean {
-  return told.has(address) || servers.get(address as Address)?.hasAnswered === true;
+function isInUse({ reportedAddresses: told, servers }: SurveyState, address: string): boolean {
+  return told.has(address) || servers.get(address as Address)?.hasResponded === true;
 }
 
 function forgetAddresses({ candidates }: Cluster, addresses: readonly string[]): void {
@@ -108,7 +108,7 @@ function forgetAddresses({ candidates }: Cluster, addresses: readonly string[]):
  */
 function followMoves(state: UploaderState, cluster: Cluster, survey: SurveyState): void {
   const { book } = cluster;
-  for (const [address, { machine }] of survey.heard) {
+  for (const [address, { machine }] of survey.sightings) {
     if (machine === null) continue;
     const before = book.listedAt.get(machine);
     if (before !== undefined && isInUse(survey, before)) continue;
@@ -141,7 +141,7 @@ export function currentMembers(
     [...members.values()].flatMap(({ hasLeft, addresses }) => (hasLeft ? [...addresses] : [])),
   );
   const hasLeft = ({ answered, address }: Surveyed): boolean =>
-    !answered && vacated.has(address) && !survey.told.has(address);
+    !answered && vacated.has(address) && !survey.reportedAddresses.has(address);
   const machines = new Set(found.map(({ machine }) => machine));
   const remaining = new Set(
     [...members].flatMap(([key, { hasLeft: isGone, addresses }]) => (isGone ? [] : [key, ...addresses])),
@@ -170,14 +170,14 @@ export function addJoinedServers(
     for (const sender of transfer.accepted) {
       const port = String(cluster.book.listenPort.get(sender) ?? portOf(sender));
       const server =
-        survey.servers.get(sender) ?? survey.runners.get(identifiedAt(transfer, sender) as MachineId);
+        survey.servers.get(sender) ?? survey.byMachine.get(identifiedAt(transfer, sender) as MachineId);
       for (const machine of server?.peers ?? []) {
         const row = seen?.get(machine);
         if (transfer.discovered.has(machine) || row?.isConfigured !== true) continue;
         if (!row.answered && portOf(row.address) !== port) continue;
         if (!discoverAt(transfer, machine, row.address)) break;
         // Servers found by the first survey were already members, so do not report them as having joined.
-        if (cluster.surveys.looks > 1) joined.set(machine, nameOf(transfer, machine));
+        if (cluster.surveys.completedCount > 1) joined.set(machine, nameOf(transfer, machine));
       }
     }
   }

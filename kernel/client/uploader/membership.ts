@@ -93,7 +93,7 @@ export function updateMembership(
   for (const list of lists)
     listOf.set(list.server.address, list).set(list.page.machine ?? list.server.address, list);
   // Once a server has been seen at an address, it is tracked by its machine ID instead.
-  for (const address of survey.heard.keys()) membership.members.delete(address as Address);
+  for (const address of survey.sightings.keys()) membership.members.delete(address as Address);
 
   let isUndecided = false;
   for (const member of membership.members.values())
@@ -153,7 +153,7 @@ function hasMember({ server, others }: PeerList, { machine, addresses, name }: M
 
 function recordListings(membership: Membership, survey: SurveyState, lists: readonly PeerList[]): void {
   const heard = new Map(
-    [...survey.heard].map(([address, { machine, name }]) => [machine, { address, name }]),
+    [...survey.sightings].map(([address, { machine, name }]) => [machine, { address, name }]),
   );
   const machinesAt = new Map<string, MachineId>();
   for (const { machine, addresses } of membership.members.values())
@@ -171,10 +171,10 @@ function recordListings(membership: Membership, survey: SurveyState, lists: read
 /**
  * Returns the machines and addresses that responded to the survey or appear in any peer list, even an incomplete one.
  */
-function presentIn({ members }: Membership, { servers, heard, silent }: SurveyState): ReadonlySet<string> {
+function presentIn({ members }: Membership, { servers, sightings: heard, silent }: SurveyState): ReadonlySet<string> {
   const present = new Set<string>(silent.keys());
   for (const { machine } of heard.values()) if (machine !== null) present.add(machine);
-  for (const { page, address, hasAnswered } of servers.values()) {
+  for (const { page, address, hasResponded: hasAnswered } of servers.values()) {
     if (hasAnswered) present.add(page?.machine ?? address);
     // A server that has just started may respond at an address that its peers still report as silent.
     if (hasAnswered && members.has(address)) present.add(address);

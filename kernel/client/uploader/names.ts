@@ -42,7 +42,7 @@ export function discover(transfer: Transfer, machine: MachineId, name: ToldName)
   const { discovered } = transfer;
   if (discovered.has(machine)) return true;
   if (discovered.size >= SERVERS_MAX) {
-    transfer.isCrowded = true;
+    transfer.hasTooManyServers = true;
     return false;
   }
   setName(transfer, machine, name);
@@ -105,10 +105,10 @@ export function resolved(
 
 /** Starts resolving a reported peer name, unless that has been done already or too many lookups are in flight. */
 export function lookUp(state: UploaderState, cluster: Cluster, name: ToldName, out: Effect[]): void {
-  if ((cluster.candidates.get(name) ?? null) !== null || cluster.looking.has(name)) return;
-  if (cluster.looking.size >= LOOKING_MAX) return;
+  if ((cluster.candidates.get(name) ?? null) !== null || cluster.resolvingNames.has(name)) return;
+  if (cluster.resolvingNames.size >= LOOKING_MAX) return;
   cluster.candidates.set(name, null);
-  cluster.looking.add(name);
+  cluster.resolvingNames.add(name);
   out.push(resolveTold(operation(state, { kind: "look_up", cluster, name }), name));
 }
 
@@ -116,7 +116,7 @@ export function lookedUp(
   { cluster, name }: Extract<Waiting, { kind: "look_up" }>,
   addresses: readonly Address[],
 ): void {
-  cluster.looking.delete(name);
+  cluster.resolvingNames.delete(name);
   const named = withoutNear(addresses, cluster.initial);
   cluster.candidates.set(name, named);
   for (const address of named) cluster.named.add(address);

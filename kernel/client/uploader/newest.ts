@@ -38,18 +38,18 @@ type PageAsked = Extract<Waiting, { kind: "page" }>;
 export function look(state: UploaderState, now: Now, out: Effect[]): void {
   if (state.config.lookMs === 0) return;
   for (const source of state.sources.values()) if (source.phase === "walking") return;
-  state.lookUntil ??= (now.mono + state.config.lookMs) as MonoMs;
-  if (now.mono >= state.lookUntil) return;
+  state.timestampQueryDeadline ??= (now.mono + state.config.lookMs) as MonoMs;
+  if (now.mono >= state.timestampQueryDeadline) return;
   for (const cluster of state.clusters) {
     for (const address of cluster.initial) {
-      if ([...cluster.looks.values()].filter(({ phase }) => phase !== "failed").length >= LOOKS_MAX) break;
-      if (cluster.looks.has(address)) continue;
+      if ([...cluster.timestampQueries.values()].filter(({ phase }) => phase !== "failed").length >= LOOKS_MAX) break;
+      if (cluster.timestampQueries.has(address)) continue;
       const pages = newestPagePaths(pathsOf(state, cluster, now));
       if (pages.length === 0) break;
       const own: Look = { phase: "asked", open: 0, isOlder: false, newest: new Map() };
-      cluster.looks.set(address, own);
+      cluster.timestampQueries.set(address, own);
       for (const page of pages)
-        askPage(state, { kind: "page", cluster, address, own, about: "paths" }, page, out);
+        askPage(state, { kind: "page", cluster, address, query: own, about: "paths" }, page, out);
     }
   }
 }
@@ -57,11 +57,11 @@ export function look(state: UploaderState, now: Now, out: Effect[]): void {
 /** Returns true if signing should wait, because an outstanding query could still change the transfer's timestamp. */
 export function isLooking(state: UploaderState, transfer: Transfer, now: Now): boolean {
   const { cluster } = transfer;
-  if (now.mono >= (state.lookUntil ?? 0) || !isUnknown(state, transfer, now)) return false;
+  if (now.mono >= (state.timestampQueryDeadline ?? 0) || !isUnknown(state, transfer, now)) return false;
   if (cluster.resolving > 0) return true;
-  const { answeredAt } = cluster;
+  const { firstResponseAt: answeredAt } = cluster;
   if (answeredAt !== null && now.mono >= answeredAt + LOOK_ON_MS) return false;
-  return [...cluster.looks.values()].some(({ phase }) => phase === "asked");
+  return [...cluster.timestampQueries.values()].some(({ phase }) => phase === "asked");
 }
 
 /** Handles the response to a timestamp query, or its failure. */
@@ -72,11 +72,11 @@ export function looked(
   now: Now,
   out: Effect[],
 ): void {
-  const { cluster, own, about } = waiting;
+  const { cluster, query: own, about } = waiting;
   const page = pageOf(body);
   if (page === null && about === "paths") {
     // Fall back on listings for an older server, unless the request failed by using up the available time.
-    if (!own.isOlder && now.mono < (state.lookUntil ?? 0))
+    if (!own.isOlder && now.mono < (state.timestampQueryDeadline ?? 0))
       askPage(state, { ...waiting, about: "bases" }, "/base-dirs/", out);
     own.isOlder = true;
   } else if (page === null) own.phase = "failed";
@@ -99,12 +99,12 @@ export function looked(
 
 /** Handles the verification of a far-future timestamp, which we accept only if a trusted key has signed it. */
 export function verified(
-  { transfer, own, timestamp }: Extract<Waiting, { kind: "verify" }>,
+  { transfer, query: own, timestamp }: Extract<Waiting, { kind: "verify" }>,
   holds: readonly boolean[],
   now: Now,
 ): void {
   const { signers } = signedBy(transfer.job.trusted ?? NO_SIGNERS, timestamp, holds);
-  if (signers.length > 0) transfer.provedAt = Math.max(transfer.provedAt, timestamp);
+  if (signers.length > 0) transfer.verifiedTimestamp = Math.max(transfer.verifiedTimestamp, timestamp);
   answered(transfer.cluster, own, now);
 }
 
@@ -112,14 +112,14 @@ function answered(cluster: Cluster, own: Look, now: Now): void {
   own.open -= 1;
   if (own.open > 0 || own.phase === "failed") return;
   own.phase = "done";
-  cluster.answeredAt ??= now.mono;
+  cluster.firstResponseAt ??= now.mono;
 }
 
 export type Moment = {
   /** The timestamp to sign with, in Unix milliseconds. */
   readonly timestamp: number;
   /** The latest reported timestamp that was ignored because no trusted key signed it, or 0 if there is none. */
-  readonly doubted: number;
+  readonly ignoredTimestamp: number;
 };
 
 /**
@@ -129,17 +129,17 @@ export type Moment = {
  * arrives. Such a time is therefore honoured only if a trusted key has signed it.
  */
 export function momentOf(transfers: readonly Transfer[], now: Now): Moment {
-  const provedAt = Math.max(0, ...transfers.map((each) => each.provedAt));
+  const provedAt = Math.max(0, ...transfers.map((each) => each.verifiedTimestamp));
   const counts = (time: number): boolean => time <= provedAt + WAY_BACK_MS || !isFar(time, now);
   const wanted = transfers.find(({ job }) => job.signedAt !== undefined)?.job.signedAt;
-  if (wanted !== undefined && counts(wanted)) return { timestamp: wanted, doubted: 0 };
+  if (wanted !== undefined && counts(wanted)) return { timestamp: wanted, ignoredTimestamp: 0 };
   const told = [wanted ?? 0, ...transfers.flatMap(timesOf)].filter((time) => time < SIGNED_MS_MAX);
   const timestamp = freeMoment(now.wall, Math.max(0, ...told.filter(counts)));
-  return { timestamp, doubted: Math.max(0, ...told.filter((time) => !counts(time))) };
+  return { timestamp, ignoredTimestamp: Math.max(0, ...told.filter((time) => !counts(time))) };
 }
 
 function timesOf({ job, cluster }: Transfer): readonly number[] {
-  const answers = [...cluster.looks.values()].filter(({ phase }) => phase !== "failed");
+  const answers = [...cluster.timestampQueries.values()].filter(({ phase }) => phase !== "failed");
   return [job.newest ?? 0, ...answers.map((each) => each.newest.get(job.path) ?? 0)];
 }
 
@@ -148,7 +148,7 @@ function isFar(time: number, now: Now): boolean {
 }
 
 function askPage(state: UploaderState, asked: PageAsked, path: string, out: Effect[]): void {
-  asked.own.open += 1;
+  asked.query.open += 1;
   out.push({ kind: "http_get", op: operation(state, asked), address: asked.address, path });
 }
 
@@ -159,7 +159,7 @@ function askPage(state: UploaderState, asked: PageAsked, path: string, out: Effe
  */
 function learn(
   state: UploaderState,
-  { cluster, own }: PageAsked,
+  { cluster, query: own }: PageAsked,
   listed: ReadonlyMap<string | null, unknown>,
   now: Now,
   out: Effect[],
@@ -176,7 +176,7 @@ function learn(
     own.open += 1;
     out.push({
       kind: "verify",
-      op: operation(state, { kind: "verify", transfer, own, timestamp }),
+      op: operation(state, { kind: "verify", transfer, query: own, timestamp }),
       checks: checksBy(trusted, uploadPayload(path, image, timestamp), signatures),
     });
   }

@@ -38,7 +38,7 @@ const IN_FLIGHT_MAX = 16;
 type Request = Extract<Waiting, { kind: "relayed_confirm" }>;
 
 export function pollThroughRelays(state: UploaderState, transfer: Transfer, now: Now, out: Effect[]): void {
-  if (state.config.confirm === null || transfer.done.size === 0) return;
+  if (state.config.confirm === null || transfer.receipts.size === 0) return;
   const { cluster, job, relayedPolls } = transfer;
   let inFlight = [...relayedPolls.values()].filter(({ isInFlight }) => isInFlight).length;
   for (const server of cluster.surveys.seen.get(job.path)?.machines ?? []) {
@@ -52,10 +52,10 @@ export function pollThroughRelays(state: UploaderState, transfer: Transfer, now:
     }
     const poll = relayedPolls.get(address) ?? createPoll(server, now);
     relayedPolls.set(address, poll);
-    const hasNewReceipt = poll.attempts > 0 && !poll.hadReceipt && transfer.done.has(machine as MachineId);
+    const hasNewReceipt = poll.attempts > 0 && !poll.hadReceipt && transfer.receipts.has(machine as MachineId);
     if (poll.isInFlight || (now.mono < poll.nextAt && !hasNewReceipt)) continue;
     poll.isInFlight = true;
-    poll.hadReceipt = transfer.done.has(machine as MachineId);
+    poll.hadReceipt = transfer.receipts.has(machine as MachineId);
     poll.attempts = hasNewReceipt ? 1 : poll.attempts + 1;
     inFlight += 1;
     const { relay, target } = relayRoute;
@@ -107,7 +107,7 @@ function isConnected({ links }: UploaderState, transfer: Transfer, server: Surve
   const reaches = (address: Address): boolean => {
     const conn = links.dialled.get(address);
     if (conn === undefined || !isOpen(links, conn)) return false;
-    const isPolled = transfer.questions.has(address) && !transfer.confirmed.has(address);
+    const isPolled = transfer.confirmPolls.has(address) && !transfer.confirmed.has(address);
     return isPolled && (identifiedAt(transfer, address) ?? machine) === machine;
   };
   const own = server.isCopy ? [] : addressesOf(transfer, machine);

@@ -70,7 +70,7 @@ export function scanStepDone(
 function sealScanned(state: UploaderState, source: Source, scanned: ScannedTree, out: Effect[]): void {
   const { tree, known = null } = scanned;
   source.tree = tree;
-  source.known = known;
+  source.digestCache = known;
   source.skipped = namesOf(scanned.skipped);
   // Skip the permission warnings for an overlay, whose files were prepared for the upload with their own modes.
   const closed = source.base === null ? scanned.closed : [];
@@ -110,13 +110,13 @@ export function sealed(
   source.text = text;
   if (source.prepared !== null) source.blocks = blocksOfRuns(index, source.prepared.runs);
   else source.blocks = source.base === null || source.tree === null ? null : blocksIn(index, source.tree);
-  const { known } = source;
+  const { digestCache: known } = source;
   if (known?.isStale === true && source.base === null) {
     const op = operation(state, { kind: "keep" }); // the result is ignored
     out.push({ kind: "disk", op, request: { kind: "keep_digests", known, tree: index, text } });
   }
   source.tree = null;
-  source.known = null;
+  source.digestCache = null;
   let links = 0;
   for (let at = index.kinds.indexOf(KIND_LINK); at >= 0; at = index.kinds.indexOf(KIND_LINK, at + 1))
     links += 1;
@@ -158,7 +158,7 @@ export function planSign(state: UploaderState, source: Source, now: Now, out: Ef
   if (source.phase !== "sealed" || index === null) return;
   const transfers = state.transfers.filter((transfer) => transfer.source === source);
   source.phase = "ready";
-  const { timestamp, doubted } = momentOf(transfers, now);
+  const { timestamp, ignoredTimestamp: doubted } = momentOf(transfers, now);
   if (doubted > 0) report(out, { type: "slow_clock", behindMs: doubted - now.wall, isDoubted: true });
   else if (timestamp > now.wall) report(out, { type: "slow_clock", behindMs: timestamp - now.wall });
   out.push({

@@ -104,7 +104,7 @@ function placesIn(
   if (source.prepared === null)
     return placesOf(
       index,
-      blocks.map((block) => ({ place: placeOfBlock(index, block) })),
+      blocks.map((block) => ({ location: placeOfBlock(index, block) })),
     );
   const places = blocks.flatMap((block) => placeInSource(source, index, block) ?? []);
   if (places.length < blocks.length) return null;
@@ -120,8 +120,8 @@ function placesIn(
  * the server verifies each block. Only when it requests one again do we check whether the source has changed.
  */
 function areNew(source: Source, { blockCount }: PackedIndex, blocks: readonly number[]): boolean {
-  if (source.given.length === 0) source.given = new Uint8Array(Math.ceil(blockCount / 8));
-  const { given } = source;
+  if (source.sentBlocks.length === 0) source.sentBlocks = new Uint8Array(Math.ceil(blockCount / 8));
+  const { sentBlocks: given } = source;
   let count = 0;
   for (const block of blocks) {
     const bit = 1 << (block & 7);
@@ -208,7 +208,7 @@ function blockLost(
       findOwn(source, hash) >= 0 && conns.has(conn) && finished === null && !safe,
   );
   if (failed.length === 0) return;
-  for (const transfer of failed) transfer.lacksBlock = true;
+  for (const transfer of failed) transfer.hasLostBlock = true;
   const source = tried.at(-1)?.root ?? "";
   if (code !== "source_changed") return report(out, { type: "error", code, detail, source });
   const file = textOfByteString(detail as ByteString) ?? detail;

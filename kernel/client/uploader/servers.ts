@@ -23,7 +23,7 @@ export function countAccepting(transfer: Transfer): number {
 /** Returns the servers that have the image, according to their receipts or confirmations. */
 export function holdersOf(transfer: Transfer): readonly ServerName[] {
   const copies = copiesOf(transfer);
-  const single = [...transfer.done.keys()].filter((id) => !copies.some(({ machine }) => machine === id));
+  const single = [...transfer.receipts.keys()].filter((id) => !copies.some(({ machine }) => machine === id));
   const holding = copies.filter((each) => hasIt(transfer, each.machine as MachineId, each));
   return [
     ...single.map((machine) => nameOf(transfer, machine)),
@@ -102,7 +102,7 @@ export function missingOf(transfer: Transfer): readonly Missing[] {
  * @param seen the survey result that identifies the server if its machine ID is duplicated
  */
 function hasIt(transfer: Transfer, machine: MachineId, seen: Surveyed | null = null): boolean {
-  const { done, doneAt, cluster, job, confirmed, questions } = transfer;
+  const { receipts: done, doneAt, cluster, job, confirmed, confirmPolls: questions } = transfer;
   const isCopy = seen?.isCopy === true;
   // With `--confirm`, a receipt for a duplicate machine ID is not enough, because the other server may have sent it.
   if (done.has(machine) && (!isCopy || questions.size === 0)) return true;

@@ -25,7 +25,7 @@ const PAGE = "/downloading/";
 export function askShares(state: UploaderState, out: Effect[]): void {
   const open = new Set<Address>();
   for (const waiting of state.waiting.values()) if (waiting.kind === "share") open.add(waiting.address);
-  for (const { cluster, transfers: inTurn } of state.turns) {
+  for (const { cluster, transfers: inTurn } of state.batches) {
     const transfers = inTurn.filter(({ finished }) => finished === null);
     const places = transfers.flatMap((transfer) =>
       missingOf(transfer).flatMap(({ address, refusal, silence }) =>
@@ -35,9 +35,9 @@ export function askShares(state: UploaderState, out: Effect[]): void {
       ),
     );
     const all = [...new Set(places)];
-    const { sharesFrom } = cluster;
+    const { pollCursor: sharesFrom } = cluster;
     const next = [...all.slice(sharesFrom), ...all.slice(0, sharesFrom)].slice(0, ASKED_MAX);
-    cluster.sharesFrom = all.length === 0 ? 0 : (sharesFrom + next.length) % all.length;
+    cluster.pollCursor = all.length === 0 ? 0 : (sharesFrom + next.length) % all.length;
     for (const address of next.filter((each) => !open.has(each))) {
       const taken = transfers.filter(({ accepted }) => accepted.has(address));
       const [seen] = transfers.slice(0, 1).map((transfer) => seenAt(transfer, address));
@@ -65,13 +65,13 @@ export function shareCame(
       continue;
     }
     transfer.polls.set(address, { failures: 0, download: downloadIn(page, transfer) });
-    const before = transfer.shares.get(address) ?? 0;
+    const before = transfer.serverProgress.get(address) ?? 0;
     const now = shareIn(page, transfer.job.path, transfer.source.index?.image ?? null);
     // The page lists neither finished nor unstarted downloads, so treat a missing entry as finished only if it had
     // begun.
     const hasBegun = before > 0 || taken.includes(transfer);
     const share = Math.max(before, now ?? (hasBegun ? 1 : 0));
-    transfer.shares.set(address, share);
+    transfer.serverProgress.set(address, share);
     const subject = subjectOf(transfer);
     if (share === 1 && before < 1 && subject !== null) report(out, { type: "whole", address, ...subject });
   }

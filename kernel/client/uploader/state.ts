@@ -116,7 +116,7 @@ export type Source = {
   /** The scanned tree, held from the end of the scan until the index is sealed. */
   tree: IndexBody | null;
   /** The digest cache left by an earlier upload, or null if no cache is used. */
-  known: Known | null;
+  digestCache: Known | null;
   skipped: readonly string[];
   closed: readonly string[];
   closedCount: number;
@@ -124,7 +124,7 @@ export type Source = {
   index: PackedIndex | null;
   text: Uint8Array | null;
   /** A bitmap of the blocks that have been sent to any server. Empty until the first batched request. */
-  given: Uint8Array;
+  sentBlocks: Uint8Array;
   /** Cached weak checksums of block ranges, keyed by the first block of each range. */
   readonly sums: Map<number, Uint8Array>;
   /**
@@ -138,7 +138,7 @@ export type Source = {
 export type Surveys = {
   survey: SurveyState | null;
   /** The number of surveys that have finished. */
-  looks: number;
+  completedCount: number;
   nextAt: MonoMs;
   /** True if the running survey was started early, to confirm that a server has been removed. */
   isFollowUp: boolean;
@@ -164,15 +164,15 @@ export type Cluster = {
   /** All addresses of discovered servers. */
   readonly named: Set<Address>;
   /** The peer names for which a DNS lookup is in flight. */
-  readonly looking: Set<ToldName>;
+  readonly resolvingNames: Set<ToldName>;
   /** The timestamp query to each server, followed by the time at which the first one completed. */
-  readonly looks: Map<Address, Look>;
-  answeredAt: MonoMs | null;
+  readonly timestampQueries: Map<Address, Look>;
+  firstResponseAt: MonoMs | null;
   readonly surveys: Surveys;
   readonly book: AddressBook;
   readonly membership: Membership;
   /** Round-robin position of the next progress poll, within the list of servers that are missing an image. */
-  sharesFrom: number;
+  pollCursor: number;
 };
 
 /** The batch of uploads that is currently being sent to a cluster, and the queue behind it. See `turns.ts`. */
@@ -227,7 +227,7 @@ export type Transfer = {
   readonly cluster: Cluster;
   readonly source: Source;
   /** The latest far-future timestamp that a trusted key has signed for the path, or 0 if there is none. */
-  provedAt: number;
+  verifiedTimestamp: number;
   signed: {
     readonly timestamp: number;
     readonly signatures: readonly Uint8Array[];
@@ -246,20 +246,20 @@ export type Transfer = {
   /** The number of machines in `discovered` that have each name. Only `names.ts` modifies either map. */
   readonly nameUses: Map<ToldName, number>;
   /** Servers that were busy downloading another image, each with the time at which the offer is repeated. */
-  readonly occupied: Map<Address, MonoMs>;
+  readonly busyUntil: Map<Address, MonoMs>;
   /** True if more servers were reported than we can track. */
-  isCrowded: boolean;
-  readonly done: Map<MachineId, string>;
+  hasTooManyServers: boolean;
+  readonly receipts: Map<MachineId, string>;
   readonly doneAt: Set<Address>;
   readonly aborted: Map<MachineId, string>;
   /** When a server first reported that another version superseded ours, or null if none has. */
-  overtakenAt: MonoMs | null;
+  supersededAt: MonoMs | null;
   /** The servers that have the image, but whose `after` hook failed. */
-  readonly troubled: Set<MachineId>;
+  readonly hookFailed: Set<MachineId>;
   /** The machine behind each connection address, learnt from the server's own receipt or abort, or from a survey. */
   readonly machineAt: Map<Address, MachineId>;
   /** The state of the `--confirm` poll of each server address. */
-  readonly questions: Map<Address, Question>;
+  readonly confirmPolls: Map<Address, Question>;
   /** The addresses of the servers that have confirmed the image. */
   readonly confirmed: Set<Address>;
   /**
@@ -274,9 +274,9 @@ export type Transfer = {
   /** Clock skew diagnosis: "wanted" after a signature is rejected as future-dated, "told" once we have reported it. */
   clocks: "alike" | "wanted" | "told";
   /** True if a weak append found another image at the path, which counts as success. */
-  leftAsItIs: boolean;
+  foundExistingImage: boolean;
   /** The download progress of each server from 0 to 1, counting only the blocks that it has to fetch. */
-  readonly shares: Map<Address, number>;
+  readonly serverProgress: Map<Address, number>;
   /** The result of the latest `/downloading/` poll of each server. */
   readonly polls: Map<Address, Poll>;
   readonly waitLog: WaitLog;
@@ -286,13 +286,13 @@ export type Transfer = {
   readonly meter: Meter;
   safe: boolean;
   /** True if a server requested a block that the source no longer has, before any server had the whole image. */
-  lacksBlock: boolean;
+  hasLostBlock: boolean;
   /** The connections that have been assigned a share of the image, and the total number of shares. */
   sharing: { readonly conns: readonly ConnId[]; readonly parts: number };
   /** True once the upload has been offered to any server, which may have accepted it even if the response was lost. */
   announced: boolean;
   /** Since when no connection has carried the transfer, or null while one does. */
-  aloneSince: MonoMs | null;
+  disconnectedSince: MonoMs | null;
   /** When the only accepting server was found to have the image. Null if there are other servers. */
   receivedAt: MonoMs | null;
   /** When the upload was signed. The deadline counts from this time. */
@@ -302,10 +302,10 @@ export type Transfer = {
    * latest began.
    */
   begunAt: MonoMs | null;
-  turnAt: MonoMs;
+  batchStartedAt: MonoMs;
   finished: { readonly ok: boolean; readonly why: Why } | null;
   /** When the transfer finished, as long as that has not been reported. Otherwise null. */
-  untoldSince: MonoMs | null;
+  unreportedSince: MonoMs | null;
   /** When the outcome became known. All delays for gathering explanations count from this time. */
   decidedAt: MonoMs | null;
 };
@@ -323,7 +323,7 @@ export type Waiting =
       readonly kind: "page";
       readonly cluster: Cluster;
       readonly address: Address;
-      readonly own: Look;
+      readonly query: Look;
       /**
        * The page requested: the newest versions of our paths or, for an older server, its base directories and then a
        * listing.
@@ -334,7 +334,7 @@ export type Waiting =
   | {
       readonly kind: "verify";
       readonly transfer: Transfer;
-      readonly own: Look;
+      readonly query: Look;
       readonly timestamp: number;
     }
   | {
@@ -372,7 +372,7 @@ export type Waiting =
       readonly kind: "sums";
       readonly source: Source;
       readonly block: number;
-      readonly askers: { readonly conn: ConnId; readonly id: number }[];
+      readonly requesters: { readonly conn: ConnId; readonly id: number }[];
     }
   | {
       readonly kind: "block";
@@ -389,7 +389,7 @@ export type UploaderState = {
   readonly sources: Map<RootName, Source>;
   readonly clusters: readonly Cluster[];
   readonly transfers: Transfer[];
-  readonly turns: readonly Turn[];
+  readonly batches: readonly Turn[];
   readonly links: Links<Tag>;
   readonly waiting: Map<OpId, Waiting>;
   nextOp: number;
@@ -398,10 +398,10 @@ export type UploaderState = {
   failed: boolean;
   progressAt: MonoMs;
   /** When the servers are next polled for their download progress. */
-  sharesAt: MonoMs;
+  progressPollAt: MonoMs;
   tickAt: MonoMs;
   /** The deadline for the timestamp queries, or null until they have started. */
-  lookUntil: MonoMs | null;
+  timestampQueryDeadline: MonoMs | null;
 };
 
 export function report(out: Effect[], what: Report): void {

@@ -34,7 +34,7 @@ export function serveSums(
   if (known !== undefined) return reply({ type: "GetSums", data: known, isComing: false });
   for (const waiting of state.waiting.values())
     if (waiting.kind === "sums" && waiting.source === source && waiting.block === block)
-      return void waiting.askers.push({ conn, id });
+      return void waiting.requesters.push({ conn, id });
   const { entry, offset } = placeOfBlock(index, block);
   const length = Math.min(SUMS_BLOCKS * index.blockBytes, sizeOf(index, entry) - offset);
   if ((block - firstBlockOf(index, entry)) % SUMS_BLOCKS !== 0)
@@ -43,14 +43,14 @@ export function serveSums(
   if (place === null) return reply({ type: "GetSums", data: null, isComing: false });
   out.push({
     kind: "disk",
-    op: operation(state, { kind: "sums", source, block, askers: [{ conn, id }] }),
+    op: operation(state, { kind: "sums", source, block, requesters: [{ conn, id }] }),
     request: { kind: "sum_source", root: source.root, ...place },
   });
 }
 
 export function sumsRead(
   state: UploaderState,
-  { source, block, askers }: Extract<Waiting, { kind: "sums" }>,
+  { source, block, requesters: askers }: Extract<Waiting, { kind: "sums" }>,
   result: DiskResult,
   out: Effect[],
 ): void {

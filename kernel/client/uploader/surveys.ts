@@ -41,7 +41,7 @@ const FAILED_MS = 2_000;
 export function createSurveys(now: Now): Surveys {
   return {
     survey: null,
-    looks: 0,
+    completedCount: 0,
     nextAt: now.mono,
     isFollowUp: false,
     areEntryPointsDown: false,
@@ -93,7 +93,7 @@ function isAlone({ accepted, conns, discovered, machineAt }: Transfer): boolean 
  */
 export function mayNameOthers(state: UploaderState, transfer: Transfer, now: Now): boolean {
   const { cluster } = transfer;
-  if (cluster.surveys.looks > 0 || !isAlone(transfer)) return false;
+  if (cluster.surveys.completedCount > 0 || !isAlone(transfer)) return false;
   transfer.receivedAt ??= now.mono;
   if (now.mono - transfer.receivedAt < ALONE_MS) return true;
   if (cluster.surveys.survey !== null) note(state, cluster, cluster.surveys.survey);
@@ -107,8 +107,8 @@ export function mayNameOthers(state: UploaderState, transfer: Transfer, now: Now
 export function maySayWhy(state: UploaderState, transfer: Transfer, now: Now, out: Effect[]): boolean {
   const { cluster } = transfer;
   const { surveys } = cluster;
-  if (surveys.looks === 0 && surveys.survey === null) begin(state, cluster, now, out);
-  if (surveys.looks > 0 || surveys.survey === null) return false;
+  if (surveys.completedCount === 0 && surveys.survey === null) begin(state, cluster, now, out);
+  if (surveys.completedCount > 0 || surveys.survey === null) return false;
   if (!isOverdue(transfer, now)) return true;
   note(state, cluster, surveys.survey);
   return false;
@@ -149,7 +149,7 @@ function feed(state: UploaderState, cluster: Cluster, event: Event, now: Now, ou
   }
   // Store preliminary results, because retries take seconds and an upload with a short deadline should still name
   // silent servers.
-  if (event.kind === "wake" && cluster.surveys.looks === 0 && isRetrying(survey))
+  if (event.kind === "wake" && cluster.surveys.completedCount === 0 && isRetrying(survey))
     note(state, cluster, survey);
   reportClocksEarly(state, cluster, survey, now, out);
 }
@@ -179,11 +179,11 @@ function reportKnownClocks(transfer: Transfer, survey: SurveyState, now: Now, ou
 function ended(state: UploaderState, cluster: Cluster, survey: SurveyState, now: Now, out: Effect[]): void {
   const { surveys } = cluster;
   surveys.survey = null;
-  surveys.looks += 1;
-  surveys.areEntryPointsDown = ![...cluster.initial].some((each) => survey.servers.get(each)?.hasAnswered);
+  surveys.completedCount += 1;
+  surveys.areEntryPointsDown = ![...cluster.initial].some((each) => survey.servers.get(each)?.hasResponded);
   surveys.isFollowUp = dropDepartedServers(state, cluster, survey, now, out) && !surveys.isFollowUp;
   const longest = Math.max(AGAIN_MS_SMALL_CLUSTER, AGAIN_MS_PER_SERVER * survey.servers.size);
-  const pause = Math.min(AGAIN_MS_MAX, longest, AGAIN_MS * 2 ** Math.min(surveys.looks - 1, 16));
+  const pause = Math.min(AGAIN_MS_MAX, longest, AGAIN_MS * 2 ** Math.min(surveys.completedCount - 1, 16));
   surveys.nextAt = (now.mono + (surveys.isFollowUp ? 0 : pause)) as MonoMs;
   note(state, cluster, survey);
   addJoinedServers(state, cluster, survey, out);

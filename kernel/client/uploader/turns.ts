@@ -30,7 +30,7 @@ export function firstTurn(cluster: Cluster, all: readonly Transfer[], { turnUplo
   return { cluster, transfers, waiting, closing: [], isUnreachable: false };
 }
 
-export function underWay({ turns }: UploaderState): readonly Transfer[] {
+export function underWay({ batches: turns }: UploaderState): readonly Transfer[] {
   return turns.flatMap(({ transfers }) => transfers);
 }
 
@@ -40,8 +40,8 @@ export function beginTurn({ links, config }: UploaderState, turn: Turn, now: Now
   turn.transfers = turn.waiting.splice(0, config.turnUploads);
   for (const transfer of turn.transfers) {
     transfer.begunAt ??= now.mono;
-    transfer.turnAt = now.mono;
-    if (!turn.isUnreachable) transfer.aloneSince = now.mono;
+    transfer.batchStartedAt = now.mono;
+    if (!turn.isUnreachable) transfer.disconnectedSince = now.mono;
   }
 }
 
@@ -63,7 +63,7 @@ export function endTurn(state: UploaderState, turn: Turn, now: Now, out: Effect[
 
 function givesWay(
   { config }: UploaderState,
-  { finished, untoldSince, safe, turnAt }: Transfer,
+  { finished, unreportedSince: untoldSince, safe, batchStartedAt: turnAt }: Transfer,
   now: Now,
 ): boolean {
   if (finished !== null) return untoldSince === null;
@@ -77,6 +77,6 @@ function endLate(state: UploaderState, turn: Turn, now: Now, out: Effect[]): voi
   for (const transfer of late) if (transfer.finished === null) judge(state, transfer, now, out);
   // Keep a failed upload in the queue until it has been reported, which happens only within a batch.
   turn.waiting = turn.waiting.filter(
-    ({ finished, untoldSince }) => finished === null || untoldSince !== null,
+    ({ finished, unreportedSince: untoldSince }) => finished === null || untoldSince !== null,
   );
 }

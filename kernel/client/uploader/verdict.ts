@@ -28,16 +28,16 @@ const OVERTAKEN_MS = 3_000;
 
 /** Finishes the transfer if its outcome is known and no explanation is still being gathered. */
 export function judge(state: UploaderState, transfer: Transfer, now: Now, out: Effect[]): void {
-  if (transfer.conns.size > 0) transfer.aloneSince = null;
-  else transfer.aloneSince ??= now.mono;
+  if (transfer.conns.size > 0) transfer.disconnectedSince = null;
+  else transfer.disconnectedSince ??= now.mono;
   const why = verdict(state, transfer, now);
   transfer.decidedAt = why === null ? null : (transfer.decidedAt ?? now.mono);
   if (why === null || (why !== "deadline" && awaitsClocks(transfer, now, out))) return;
   if (why === "received" && mayNameOthers(state, transfer, now)) return;
   const isReceivedByAll = why === "received" && !isLost(transfer);
-  const ok = isReceivedByAll && transfer.troubled.size === 0;
+  const ok = isReceivedByAll && transfer.hookFailed.size === 0;
   transfer.finished = { ok, why: ok || why !== "received" ? why : isReceivedByAll ? "hook" : "rejected" };
-  transfer.untoldSince = now.mono;
+  transfer.unreportedSince = now.mono;
   tellEnd(state, transfer, now, out);
 }
 
@@ -46,25 +46,25 @@ export function judge(state: UploaderState, transfer: Transfer, now: Now, out: E
  * servers that rejected the upload send receipts during that delay, the outcome is withdrawn and `judge` decides again.
  */
 export function tellEnd(state: UploaderState, transfer: Transfer, now: Now, out: Effect[]): void {
-  const { finished, untoldSince, accepted } = transfer;
+  const { finished, unreportedSince: untoldSince, accepted } = transfer;
   if (finished === null || untoldSince === null) return;
   if (finished.why === "rejected" && !isLost(transfer) && verdict(state, transfer, now) !== "rejected") {
     transfer.finished = null;
-    transfer.untoldSince = null;
+    transfer.unreportedSince = null;
     return;
   }
   const isEarly =
     !finished.ok && finished.why !== "deadline" && finished.why !== "may_not_read" && accepted.size > 0;
   const isOpen = isEarly && missingOf(transfer).some(({ refusal }) => refusal === null);
   if (isOpen && maySayWhy(state, transfer, now, out)) return;
-  transfer.untoldSince = null;
+  transfer.unreportedSince = null;
   const subject = subjectOf(transfer);
   assert(subject !== null, "a finished transfer has an index");
-  if (transfer.done.size === 0) reportBehind(transfer, subject, out);
+  if (transfer.receipts.size === 0) reportBehind(transfer, subject, out);
   report(out, {
     type: "finished",
     ...finished,
-    servers: [...transfer.done.values()],
+    servers: [...transfer.receipts.values()],
     known: knownServers(transfer),
     elapsedMs: untoldSince - transfer.startedAt,
     ...subject,
@@ -81,7 +81,7 @@ export function progressOf(state: UploaderState, transfer: Transfer): Progress {
     bytes: transfer.servedBytes,
     bytesTotal,
     accepted: [...transfer.accepted],
-    received: [...transfer.done.values()],
+    received: [...transfer.receipts.values()],
     waitingFor: waitingFor(transfer),
     ...servers,
     unconfirmed: unconfirmedOf(state, transfer),
@@ -128,7 +128,7 @@ function refused({ rejected }: Transfer): boolean {
 }
 
 /** Counts the receipts, excluding those of servers that have left the cluster. */
-function countReceipts({ done, discovered }: Transfer): number {
+function countReceipts({ receipts: done, discovered }: Transfer): number {
   let count = 0;
   for (const machine of done.keys()) if (discovered.has(machine)) count += 1;
   return count;
@@ -141,7 +141,7 @@ function knownServers(transfer: Transfer): number {
 
 /** Returns true if a server has the image, has aborted the download, or has permanently rejected the upload. */
 function hasAnswered(transfer: Transfer, machine: MachineId): boolean {
-  const { done, aborted, rejected } = transfer;
+  const { receipts: done, aborted, rejected } = transfer;
   if (done.has(machine) || aborted.has(machine)) return true;
   if (rejected.size === 0) return false;
   for (const [address, { fatal }] of rejected)
@@ -157,7 +157,7 @@ function hasAnswered(transfer: Transfer, machine: MachineId): boolean {
  */
 function isDoneAt(transfer: Transfer, address: Address): boolean {
   if (transfer.doneAt.has(address)) return true;
-  for (const machine of transfer.done.keys())
+  for (const machine of transfer.receipts.keys())
     if (addressesOf(transfer, machine).includes(address)) return true;
   return false;
 }
@@ -186,14 +186,14 @@ function verdict(state: UploaderState, transfer: Transfer, now: Now): Why | null
   const elapsed = now.mono - transfer.startedAt;
   const unanswered = [...transfer.conns.values()].includes("asked");
   const { accepted, rejected } = transfer;
-  if (config.confirm !== null && !transfer.leftAsItIs) {
+  if (config.confirm !== null && !transfer.foundExistingImage) {
     if (isConfirmed(transfer, config.confirm)) return "received";
     if (isLost(transfer) && !unanswered && isSettled(transfer)) return "rejected";
     if (isUnconfirmable(transfer, config.confirm)) return "may_not_read";
   } else if (isReceived(state, transfer, now.mono - (transfer.begunAt ?? now.mono))) return "received";
-  if (transfer.lacksBlock) return "source";
+  if (transfer.hasLostBlock) return "source";
   if (isHeldForDepartedCanary(transfer)) return "canary_left";
-  if (transfer.overtakenAt !== null && now.mono - transfer.overtakenAt >= OVERTAKEN_MS) return "rejected";
+  if (transfer.supersededAt !== null && now.mono - transfer.supersededAt >= OVERTAKEN_MS) return "rejected";
   if (elapsed >= config.deadlineMs) return "deadline";
   const { cluster } = transfer;
   // After `no_config`, a peer whose name is still unresolved may serve the path. After any other rejection, none can
@@ -211,7 +211,7 @@ function verdict(state: UploaderState, transfer: Transfer, now: Now): Why | null
     if (hopeless && transfer.rejected.size > 0) return "rejected";
     // A server may still need blocks that only we have, so keep reconnecting for as long as servers wait for a block
     // source.
-    const alone = now.mono - (transfer.aloneSince ?? now.mono);
+    const alone = now.mono - (transfer.disconnectedSince ?? now.mono);
     const patience = transfer.announced ? config.limits.abandonMs : HOPELESS_MS;
     if (hopeless && alone >= patience) return "unreachable";
   }

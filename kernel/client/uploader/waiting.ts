@@ -126,7 +126,7 @@ export function explainMissing(state: UploaderState, transfer: Transfer): readon
     const machine = machineAtAddress(transfer, address);
     const isKnown = (each: Missing): boolean =>
       each.address === address || (machine !== null && each.machine === machine);
-    if (missing.some(isKnown) || (machine !== null && transfer.done.has(machine))) continue;
+    if (missing.some(isKnown) || (machine !== null && transfer.receipts.has(machine))) continue;
     if (seenAt(transfer, address) !== null) continue;
     missing.push({
       machine,
@@ -154,7 +154,7 @@ function explain(
   const seen = known?.isCopy === false ? known : seenAt(transfer, address);
   // Omit the progress of an unreachable server, because its last report may be stale.
   if (isUnreachable(transfer, seen, poll)) return { cause: "unreachable" };
-  const share = transfer.shares.get(address);
+  const share = transfer.serverProgress.get(address);
   const progress = share === undefined ? {} : { share };
   if (poll !== undefined && poll.download !== null) return { ...poll.download, ...progress };
   if (unanswered.includes(address)) return { cause: "no_response", ...progress };
@@ -188,7 +188,7 @@ function unansweredAt({ links }: UploaderState, { conns }: Transfer): readonly A
 /** With `--confirm`, returns the servers that have sent a receipt but have not confirmed the image yet. */
 export function unconfirmedOf({ config }: UploaderState, transfer: Transfer): readonly Missing[] {
   const { discovered, cluster, job } = transfer;
-  if (config.confirm === null || transfer.leftAsItIs) return [];
+  if (config.confirm === null || transfer.foundExistingImage) return [];
   const byMachine = cluster.surveys.seen.get(job.path)?.byMachine;
   return holdersOf(transfer).flatMap((name) => {
     const machine = name.machine as MachineId;

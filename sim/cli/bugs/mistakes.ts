@@ -8,7 +8,7 @@ import { linesOf, mutantNames, type NamedTest, parseNamedTest, sourceOf } from "
 export type Mistake = {
   readonly id: string;
   /** Description of the faulty behaviour of 0.6.12. */
-  readonly was: string;
+  readonly description: string;
   readonly bugs: readonly string[];
   readonly tests: readonly NamedTest[];
   readonly see: readonly string[];
@@ -20,7 +20,7 @@ export function readMistakes(): readonly Mistake[] {
   const entries = sourceOf("test/mutants/mistakes.txt").matchAll(/^([A-Z]\d+) (.+)\n((?: {2}.+\n)*)/gm);
   return Array.from(entries, ([, id = "", was = "", lines = ""]) => ({
     id,
-    was,
+    description: was,
     bugs: [
       ...names.filter((name) => name.startsWith(`${id}-`)),
       ...linesOf(lines, "  bugs").flatMap((line) => line.split(" ")),

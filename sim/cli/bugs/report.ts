@@ -41,7 +41,7 @@ export function formatMistake(mistake: Mistake, bugs: readonly Mutant[]): string
     return `planted as ${name}, found by ${test === null ? "the simulator" : test.file}`;
   });
   return [
-    `${mistake.id}: 0.6.12 ${mistake.was}`,
+    `${mistake.id}: 0.6.12 ${mistake.description}`,
     ...mistake.accepted.map((reason) => `accepted: ${reason}`),
     ...mistake.see.map((id) => `see ${id}`),
     ...planted,

@@ -20,7 +20,7 @@ function steps(
 
 /** Template: one download over slow links whose connections break. `watch/lost-time.ts` checks how long it takes. */
 export function brokenLinesStory(draw: Draw): string {
-  const { below, one } = draw;
+  const { below, pick: one } = draw;
   const host = (): string => one("n1", "n2", "n3");
   const broken = (): string =>
     one(
@@ -43,7 +43,7 @@ run until 30s`;
 
 /** Template: uploads and rollbacks, while servers restart and change how many versions they retain. */
 export function versionsStory(draw: Draw): string {
-  const { below, one } = draw;
+  const { below, pick: one } = draw;
   const host = (): string => one("n1", "n2");
   const step = (nth: number): string => {
     const [upload, back] = [`upload c${nth + 2} /site/a`, 1 + below(nth + 1)];
@@ -71,7 +71,7 @@ ${below(2) === 0 ? damagedRollbackLines(draw) : ""}`;
  * Corrupts a retained version on one or both servers, then rolls back to it. Its path sorts first, so that `nth`
  * selects one of its files.
  */
-function damagedRollbackLines({ below, one }: Draw): string {
+function damagedRollbackLines({ below, pick: one }: Draw): string {
   const damage = `images nth=${below(3)}`;
   return `at 20s upload c11 /site/A #11 ${SMALL} to n1
 at 21s upload c12 /site/A #12 ${SMALL} to n1
@@ -85,7 +85,7 @@ run until 42s`;
  * Template: the operator changes keys and directory rules, and each change is followed by an upload that it may affect.
  */
 export function rulesStory(draw: Draw): string {
-  const { below, one } = draw;
+  const { below, pick: one } = draw;
   const change = (nth: number): string => {
     const host = one("n1", "n1", "*");
     const keys = `keys ${host} ${one("second", "second", "known")}=${one("no", "yes", "retired", `${nth * 6 - 3}s`, "300s")}`;
@@ -106,7 +106,7 @@ ${steps(draw, 4, 7_000, 6_000, upload)}`;
 
 /** Template: images of up to two megabytes are uploaded to a disk whose free space is near or below its reserve. */
 export function roomStory(draw: Draw): string {
-  const { below, one } = draw;
+  const { below, pick: one } = draw;
   const upload = (nth: number): string =>
     `upload c${nth + 1} /site/${one("a", "b", "c")} #${10 * below(8) + nth} files=${one("2", "8", "14")} bytes=200000 to n1`;
   return `cluster 1 ${one("", "versions=2")}
@@ -119,7 +119,7 @@ ${renameLines(draw)}`;
 }
 
 /** Uploads a directory while there is enough free space, then uploads a renamed copy when there is little. */
-function renameLines({ one }: Draw): string {
+function renameLines({ pick: one }: Draw): string {
   const upload = `files=${one("4", "14", "14")} bytes=200000 to n1`;
   return `at 2s upload c7 /site/r #${RENAMED.from} ${upload}
 at ${one("3500ms", "4s", "17s")} upload c8 /site/r #${RENAMED.from + 1} ${upload}`;
@@ -129,7 +129,7 @@ at ${one("3500ms", "4s", "17s")} upload c8 /site/r #${RENAMED.from + 1} ${upload
  * Template: a closed cluster rotates its keys and restarts, while an attacker replays its datagrams and a user reads.
  */
 export function closedStory(draw: Draw): string {
-  const { below, one } = draw;
+  const { below, pick: one } = draw;
   const step = (nth: number): string =>
     one(
       "restart n1",
@@ -151,7 +151,7 @@ at ${5_000 + below(9_000)}ms reload n2 readers=yes`;
 /**
  * Template: a fault lasts for more than a minute and then ends. `watch/causes.ts` knows which problem it must raise.
  */
-export function troubleStory({ at, one }: Draw): string {
+export function troubleStory({ at, pick: one }: Draw): string {
   const trouble = one(
     `clock n2 step=${one("+", "-")}${one("90", "200", "4000")}s`,
     "join n4 peers=n1,n2,n3 machine=n2\nat 3s peers n2 peers=n1,n3,n4",
@@ -175,7 +175,7 @@ ${trouble.startsWith("secure") ? "at 85s secure * closed keys=K1" : "run until 8
  * Template: one server rejects or abandons an upload and may get it later, while a slow server keeps the client
  * waiting.
  */
-export function clientStory({ at, below, one }: Draw): string {
+export function clientStory({ at, below, pick: one }: Draw): string {
   const options = `${one("", "", "confirm=all", "confirm=2", "look=yes")} ${one("", "cache=yes")}`;
   const trouble = one(
     "when n2 committing fail n2 rename unsupported count=2",
@@ -195,7 +195,7 @@ run until 14s`;
 
 /** Template: auto-clean removes images, and a fault or another operation coincides with a removal. */
 export function cleaningStory(draw: Draw): string {
-  const { below, one } = draw;
+  const { below, pick: one } = draw;
   const name = (): string => `/site/w${1 + below(5)}`;
   const upload = (nth: number): string => `upload c${nth} /site/w${nth} #${nth} files=1 bytes=200 to n1`;
   const again = 1 + below(3);
@@ -220,7 +220,7 @@ run until 30s`;
  * Template: a canary release ends with a final signature, after which servers must reject its pre-signed rollback from
  * any sender.
  */
-export function lastSignatureStory({ at, one }: Draw): string {
+export function lastSignatureStory({ at, pick: one }: Draw): string {
   return `cluster 4 versions=2 ${one("", "after=yes", "check=yes after=yes")}
 at 1s upload c1 /site/a #1 ${SMALL} to n1
 at 3s ${one("look n4", "cut n4 *", "crash n4 disk=kept", "slow n4 factor=200")}
@@ -234,7 +234,7 @@ run until 13s`;
 /**
  * Template: clients read an image in every supported way, while one of their servers fails or receives a new version.
  */
-export function readingStory({ at, below, one }: Draw): string {
+export function readingStory({ at, below, pick: one }: Draw): string {
   const reading = (nth: number): string => {
     const [client, begin] = [`c${nth}9`, 3_000 + 7_000 * (nth - 1)];
     const how = one(
@@ -264,7 +264,7 @@ ${[1, 2, 3].map(reading).join("\n")}`;
 
 /** Template: some images are corrupted. The next scrub, a restart or a repeated upload must detect the damage. */
 export function damageStory(draw: Draw): string {
-  const { below, one } = draw;
+  const { below, pick: one } = draw;
   const count = Number(one("1", "3", "7"));
   const upload = (client: string, nth: number): string =>
     `upload ${client}${nth} /site/d${nth} #${nth} files=3 bytes=${count < 7 ? 70_000 : 200}`;
@@ -284,7 +284,7 @@ ${steps(draw, 2, 4_500, Number(one("5", "2000")), then)}`;
 
 /** Template: a server has missed more images than it downloads concurrently, and catches up over a slow link. */
 export function missedStory(draw: Draw): string {
-  const { at, below, one } = draw;
+  const { at, below, pick: one } = draw;
   const levels = 1 + below(2);
   const upload = (nth: number): string =>
     `upload c${nth} /site/${levels === 1 ? "" : `${one("x", "x", "y")}/`}m${nth} #${nth} files=2 bytes=20000 to n1`;

@@ -32,7 +32,7 @@ type Step = (scene: Scene) => string | readonly string[];
 
 type Ability = {
   /** The feature is enabled in one in this many seeds, unless a feature in `without` is already enabled. */
-  readonly each: number;
+  readonly oneIn: number;
   readonly without?: readonly string[];
   /** `settings` returns options for the `cluster` line, and `first` returns lines for the start of the script. */
   readonly settings?: (draw: Draw) => string;
@@ -45,16 +45,16 @@ type Ability = {
 const BESIDE = `/beside-0000-${"long".repeat(12)}`;
 
 const clientOf = (line: string): string => line.split(" ")[1] ?? "";
-const waiting = ({ one }: Draw): string => one("", "", "confirm=all", "confirm=all", "confirm=1", "look=yes");
+const waiting = ({ pick: one }: Draw): string => one("", "", "confirm=all", "confirm=all", "confirm=1", "look=yes");
 const upload: Step = (scene) => `${scene.next()} ${waiting(scene)} to ${scene.server}`;
 const repeat: Step = (scene) => `${scene.again()} ${waiting(scene)} to ${scene.server}`;
 const rollback: Step = (scene) => `${scene.back()} ${waiting(scene)} to ${scene.server}`;
-const reading: Step = ({ read, one, server, other }) =>
+const reading: Step = ({ read, pick: one, server, other }) =>
   `${read()} ${one("", "file=plain0", "blocks=3s", "list=yes", "servers=yes", "signed=yes")} from ${server} ${one("", other)}`;
 
 /** Returns a step that restarts or crashes the server, either immediately or in one of the given phases. */
 function ending(...phases: readonly string[]): Step {
-  return ({ server, one, below, after }) => [
+  return ({ server, pick: one, below, after }) => [
     `${phases.length === 0 ? "" : `when ${server} ${one(...phases)} +${below(200)}ms`} ${one(`restart ${server}`, `crash ${server} disk=${one("kept", "weak")}`)}`,
     `${after(500 + below(2_500))} start ${server}`,
   ];
@@ -68,38 +68,38 @@ function later(ms: number, step: Step): Step {
   return (scene) => `${scene.after(ms + scene.below(ms))} ${[step(scene)].flat().join("\n")}`;
 }
 
-const release: Step = ({ next, one, server, other }) =>
+const release: Step = ({ next, pick: one, server, other }) =>
   `${next()} canary=${one(server, other, `${server}/${other}`)} to ${server}`;
 
 const ABILITIES: Readonly<Record<string, Ability>> = {
-  always: { each: 1, steps: [upload, repeat, reading, ending(), ({ server }) => `look ${server}`] },
+  always: { oneIn: 1, steps: [upload, repeat, reading, ending(), ({ server }) => `look ${server}`] },
   removal: {
-    each: 4,
-    settings: ({ one }) => `clean=1,${one("2", "100")},${one("1s", "1s", "25s")},list`,
-    first: ({ one }) =>
+    oneIn: 4,
+    settings: ({ pick: one }) => `clean=1,${one("2", "100")},${one("1s", "1s", "25s")},list`,
+    first: ({ pick: one }) =>
       `at 1s keep * /site/other\n${one("config n2 clean=no", "at 1s keep n2 /site/a,/site/b")}`,
     paths: ["/site/b", "/site/c"],
     steps: [
-      ({ one, paths }) => `keep ${one("n1", "n1", "*")} ${one(...paths)}`,
-      ({ one, paths }) => `when n1 removing +${one("1ms", "3s")} keep n1 ${paths.join()}`,
-      ({ one, path }) => `keep n1 ${one("/site/other", "broken", path)}`,
+      ({ pick: one, paths }) => `keep ${one("n1", "n1", "*")} ${one(...paths)}`,
+      ({ pick: one, paths }) => `when n1 removing +${one("1ms", "3s")} keep n1 ${paths.join()}`,
+      ({ pick: one, path }) => `keep n1 ${one("/site/other", "broken", path)}`,
     ],
   },
   canary: {
-    each: 3,
+    oneIn: 3,
     without: ["removal"],
     steps: [release, release, all(release, ending("held", "committing")), all(release, later(300, rollback))],
   },
   // Delete an image's tree, as if a backup lacked it. The server finds it missing at start-up, and its peers may be
   // unreachable for a long time.
   missing: {
-    each: 2,
+    oneIn: 2,
     without: ["removal", "canary"],
     settings: () => "abandonMs=8000",
     steps: [
       all(({ server, path }) => `remove ${server} ${path}`, repeat),
       all(
-        ({ server, others, path, one, after }) => [
+        ({ server, others, path, pick: one, after }) => [
           `remove ${server} ${path}`,
           `restart ${server}`,
           ...others.map((each) => `cut ${server} ${each}`),
@@ -110,7 +110,7 @@ const ABILITIES: Readonly<Record<string, Ability>> = {
     ],
   },
   second: {
-    each: 3,
+    oneIn: 3,
     without: ["removal"],
     settings: () => "beside=2",
     paths: [`${BESIDE}/a`],
@@ -120,8 +120,8 @@ const ABILITIES: Readonly<Record<string, Ability>> = {
     ],
   },
   commands: {
-    each: 2,
-    settings: ({ one }) =>
+    oneIn: 2,
+    settings: ({ pick: one }) =>
       `check=${one("no", "no", "yes", "4,7")} after=${one("yes", "3,6", "5,6")} hook-takes=${one("300ms", "1500ms")} indexCollectBytes=1`,
     steps: [
       all(upload, later(100, upload), later(700, repeat)),
@@ -130,15 +130,15 @@ const ABILITIES: Readonly<Record<string, Ability>> = {
     ],
   },
   versions: {
-    each: 2,
-    settings: ({ one }) => `versions=${one("1", "2")} indexCollectMs=4000`,
+    oneIn: 2,
+    settings: ({ pick: one }) => `versions=${one("1", "2")} indexCollectMs=4000`,
     steps: [upload, rollback, all(reading, later(20, upload))],
   },
   // Partition the servers so that they have different versions, and force a reader to fail over from one to the other.
   apart: {
-    each: 3,
+    oneIn: 3,
     steps: [
-      ({ server, other, others, next, read, one, below, after }) => {
+      ({ server, other, others, next, read, pick: one, below, after }) => {
         const [uploader, reader] = [next(), read()];
         const [ahead, behind] = below(2) === 0 ? [server, other] : [other, server];
         const client = clientOf(reader);
@@ -155,48 +155,48 @@ const ABILITIES: Readonly<Record<string, Ability>> = {
     ],
   },
   damage: {
-    each: 4,
+    oneIn: 4,
     without: ["canary", "missing"],
-    settings: ({ one }) => `scrubAfterMs=3000 scrubEveryMs=5000 ${one("", "readAtOnceBlocks=1")}`,
-    steps: [({ one, below }) => `${one("rot", "edit")} n1 images nth=${below(9)}`],
+    settings: ({ pick: one }) => `scrubAfterMs=3000 scrubEveryMs=5000 ${one("", "readAtOnceBlocks=1")}`,
+    steps: [({ pick: one, below }) => `${one("rot", "edit")} n1 images nth=${below(9)}`],
   },
   operator: {
-    each: 4,
+    oneIn: 4,
     without: ["canary", "missing"],
     steps: [
-      ({ server, one, below, after }) => {
+      ({ server, pick: one, below, after }) => {
         const option = one("directory", "directory", "hooks");
         return [`reload ${server} ${option}=no`, `${after(below(2_000))} reload ${server} ${option}=yes`];
       },
-      ({ server, one }) => `reload ${server} ${one("versions=1", "versions=2", "moved=yes")}`,
+      ({ server, pick: one }) => `reload ${server} ${one("versions=1", "versions=2", "moved=yes")}`,
     ],
   },
   disk: {
-    each: 4,
+    oneIn: 4,
     steps: [
-      ({ server, one }) => `slow ${server} factor=${one("1", "30", "100")}`,
+      ({ server, pick: one }) => `slow ${server} factor=${one("1", "30", "100")}`,
       all(
-        ({ server, one, below }) =>
+        ({ server, pick: one, below }) =>
           `when ${server} ${one("promising", "committing")} call=*:${1 + below(40)} fail ${server} * io count=1`,
         upload,
       ),
     ],
   },
   rivals: {
-    each: 4,
+    oneIn: 4,
     steps: [
-      ({ next, again, server, other, one, below }) => [
+      ({ next, again, server, other, pick: one, below }) => [
         `${next()} clock=frozen to ${server}`,
         `${below(2) === 0 ? again() : next()} clock=frozen key=second to ${one(server, other)}`,
       ],
-      ({ next, last, server, one }) => {
+      ({ next, last, server, pick: one }) => {
         const old = `old=${last()}`;
         return `${next()} ${one(old, `${old} part=yes`, "skew=-1s", "mode=append")} to ${server}`;
       },
     ],
   },
-  spares: { each: 4, settings: () => "spareEntriesMin=1", steps: [upload] },
-  closed: { each: 6, first: () => "secure * closed keys=K1", steps: [reading] },
+  spares: { oneIn: 4, settings: () => "spareEntriesMin=1", steps: [upload] },
+  closed: { oneIn: 6, first: () => "secure * closed keys=K1", steps: [reading] },
 };
 
 const STEPS = 6;
@@ -207,10 +207,10 @@ const EXAMINATIONS = [repeat, rollback, reading].flatMap((step) => [
 ]);
 
 export function mingledStory(draw: Draw): string {
-  const { at, below, one } = draw;
+  const { at, below, pick: one } = draw;
   const on = new Map<string, Ability>();
   for (const [name, ability] of Object.entries(ABILITIES))
-    if (below(ability.each) === 0 && ability.without?.some((each) => on.has(each)) !== true)
+    if (below(ability.oneIn) === 0 && ability.without?.some((each) => on.has(each)) !== true)
       on.set(name, ability);
   const abilities = [...on.values()];
   const servers = below(on.has("canary") ? 2 : 4) === 0 ? ["n1", "n2", "n3"] : ["n1", "n2"];

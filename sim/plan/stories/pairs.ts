@@ -29,7 +29,7 @@ const [FEW, MORE] = ["files=4 bytes=40000", "files=8 bytes=40000"];
 const SERVERS = ["n1", "n2", "n3"];
 const [FIRST_MS, EACH_MS, ENDED_MS] = [3_000, 6_000, 4_000];
 
-const damage: Faults = ({ server, path, below, one }) => [
+const damage: Faults = ({ server, path, below, pick: one }) => [
   // A low `nth` corrupts the stage, because its files sort first on the disk.
   `edit ${server} images nth=${below(3)}`,
   `${one("edit", "rot")} ${server} images nth=${below(6)}`,
@@ -40,7 +40,7 @@ const damage: Faults = ({ server, path, below, one }) => [
   ),
 ];
 
-const failures: Faults = ({ server, one }) => [
+const failures: Faults = ({ server, pick: one }) => [
   `fail ${server} ${one("sync", "rename", "write", "link", "unlink", "create_file")} ${one("io", "no_space")} count=${one("1", "2", "6")}`,
   `fail ${server} ${one("read", "list", "open_file", "open_directory")} io count=${one("1", "5", "12")}`,
   `fail ${server} * ${one("io", "read_only")} count=${one("1", "3")}`,
@@ -52,21 +52,21 @@ const cuts: Faults = ({ server }) =>
 
 const ends: Faults = (scene) => [...cuts(scene), `restart ${scene.server}`];
 
-const delays: Faults = ({ server, one }) => [
+const delays: Faults = ({ server, pick: one }) => [
   [`slow ${server} factor=${one("50", "200")}`, `slow ${server} factor=1`],
   `hang ${server} ${one("sync", "rename", "*")} for=${one("300ms", "1500ms")}`,
   `freeze ${server} for=${one("300ms", "1500ms")}`,
 ];
 
 /** Uploads of the incoming or the current image, for which the server only has to store another signature. */
-const signatures: Faults = ({ server, path, nth, before, next, one }) => {
+const signatures: Faults = ({ server, path, nth, before, next, pick: one }) => {
   const upload = `upload c${nth}${one("1", "2", "3")} ${path}`;
   const key = one("known", "second");
   return [`${upload} ${next} key=${key} to ${server}`, `${upload} ${before} key=${key} to ${server}`];
 };
 
 const uploads: Faults = (scene) => {
-  const { server, other, path, nth, before, one } = scene;
+  const { server, other, path, nth, before, pick: one } = scene;
   const upload = `upload c${nth}${one("4", "5", "6")} ${path}`;
   return [
     ...signatures(scene),
@@ -75,7 +75,7 @@ const uploads: Faults = (scene) => {
   ];
 };
 
-const sources: Faults = ({ server, other, nth, one }) => [
+const sources: Faults = ({ server, other, nth, pick: one }) => [
   `crash c${nth} disk=kept`,
   `${one("reset", "halve")} ${server} ${one(other, `c${nth}`)}`,
   [`cut ${server} ${one(other, "*")}`, "heal"],
@@ -88,7 +88,7 @@ const sources: Faults = ({ server, other, nth, one }) => [
   [`pause ${other}`, `resume ${other}`],
 ];
 
-const operators: Faults = ({ server, path, nth, one }) => [
+const operators: Faults = ({ server, path, nth, pick: one }) => [
   [`reload ${server} directory=no`, `reload ${server} directory=yes`],
   [`reload ${server} hooks=no`, `reload ${server} hooks=yes`],
   `reload ${server} moved=yes`,
@@ -118,7 +118,7 @@ const storing: Moments = ({ server, begin, below }) => {
 };
 
 function inPhase(...phases: readonly string[]): Moments {
-  return ({ server, begin, below, one }) => {
+  return ({ server, begin, below, pick: one }) => {
     const phase = one(...phases);
     const call =
       phase === "hooking" || below(2) === 0 ? "" : ` call=*:${1 + below(phase === "committing" ? 90 : 20)}`;
@@ -165,7 +165,7 @@ const PAIRS: readonly Pair[] = [
 ];
 
 export function pairsStory(draw: Draw): string {
-  const { below, one } = draw;
+  const { below, pick: one } = draw;
   const lines: string[] = [];
   const refused: number[] = [];
   for (const [turn, server] of SERVERS.entries()) {

@@ -23,13 +23,13 @@ ${at(1_000)} upload c1 /site/a #${upTo(80)} files=${66 + upTo(20)} bytes=2000 to
 ${at(5_000)} upload c1 /site/a #${upTo(80)} files=${6 + upTo(6)} bytes=70000 to n1 n2`,
 
   // A client's files become unreadable while servers are requesting their blocks.
-  ({ at, below: upTo, one }) => `cluster 2
+  ({ at, below: upTo, pick: one }) => `cluster 2
 at 1s upload c1 /site/a #${upTo(80)} files=${20 + upTo(20)} bytes=${one("3000", "150000")} to n1
 at ${1_004 + upTo(6)}ms fail c1 * io count=${one("1", "2", "1000")}
 ${at(4_000)} upload c2 /site/a #${upTo(80)} files=2 bytes=200 to n2`,
 
   // A base directory is removed from the configuration after auto-clean has removed an image, and is then added back.
-  ({ one }) => `cluster 2 clean=1,1,1s
+  ({ pick: one }) => `cluster 2 clean=1,1,1s
 ${small(3)}
 at 4s when n1 removing +${one("500ms", "900ms")} reload n1 directory=no
 at 4s when n1 removing +2s reload n1 directory=yes
@@ -44,7 +44,7 @@ run until 26s`,
 
   // A client's clock is far behind the timestamp of the current version, which was signed by the same key or by another
   // key.
-  ({ at, one, below: upTo }) => `cluster 2
+  ({ at, pick: one, below: upTo }) => `cluster 2
 ${at(1_000)} upload c1 /site/a #1 files=1 bytes=200 to n1
 ${at(6_000)} upload c2 /site/a #2 files=1 bytes=200 skew=-${400 + upTo(9_000)}s key=${one("known", "second")} look=yes to ${one("n1", "n1 n2")}
 run until 9s`,
@@ -91,7 +91,7 @@ ${at(5_500)} read c88 /site/a key=second others=no from n1`,
 
   // The disk fails once while two clients send the same image over slow links, so some responses contain blocks that
   // have already arrived.
-  ({ below: upTo, one }) => `cluster 1
+  ({ below: upTo, pick: one }) => `cluster 1
 at 1s upload c1 /site/z #3 files=30 bytes=70000 to n1
 at 1s rate c1 up=${one("1000", "3000")} down=0
 at 1s when n1 fetching call=write:${6 + upTo(32)} fail n1 ${one("write", "write", "read")} io count=1
@@ -100,7 +100,7 @@ at 1200ms rate c2 up=1500 down=0`,
 
   // A server is killed with a partly downloaded file, and restarts when another image has the whole file under a
   // different name.
-  ({ one }) => `cluster 1
+  ({ pick: one }) => `cluster 1
 disable c1 many-blocks
 at 1s upload c1 /site/z #1 files=12 bytes=150000 to n1
 at 1s rate c1 up=1000 down=0
@@ -110,14 +110,14 @@ run until 12s`,
 
   // A download stalls, because a firewall or tunnel blocks a server's connections or large packets, or because its disk
   // is frozen.
-  ({ at, below: upTo, one }) => `cluster 3 stillMs=5000
+  ({ at, below: upTo, pick: one }) => `cluster 3 stillMs=5000
 ${at(4_000)} ${one("cut n3 * only=connections", "cut *>n3 only=connections", "cut *>n3 only=large", "freeze n3 for=40s")}
 ${at(5_000)} upload c1 /site/a #${upTo(80)} files=${2 + upTo(4)} bytes=${one("200", "90000")} to n1
 run until 50s`,
 
   // A check hook rejects a version that a server without hooks has. After an older version and a restart, the hook must
   // not be run for the rejected version again.
-  ({ at, one, below: upTo }) => `cluster 3 check=2${one("", " after=yes")}
+  ({ at, pick: one, below: upTo }) => `cluster 3 check=2${one("", " after=yes")}
 config n3 hooks=no
 ${at(1_000)} upload c1 /site/a #1 files=2 bytes=200 to n1
 ${at(3_000)} upload c2 /site/a #2 files=2 bytes=200 to n1
@@ -126,7 +126,7 @@ ${at(8_000)} ${one("restart n2", "crash n2 disk=kept")}
 run until 12s`,
 
   // The canary server is unavailable, and a server that is waiting for it restarts.
-  ({ at, one }) => `cluster 4${one("", " after=yes", " check=yes")}
+  ({ at, pick: one }) => `cluster 4${one("", " after=yes", " check=yes")}
 ${at(1_000)} upload c1 /site/a #1 files=2 bytes=200 to n1
 ${at(3_000)} ${one("pause n3", "cut n3 *", "crash n3 disk=kept")}
 ${at(4_000)} upload c2 /site/a #2 files=3 bytes=200 canary=${one("n3", "n3/n1")} to n2 n4
@@ -136,7 +136,7 @@ run until ${one("9s", "12s")}`,
   // A canary rollout runs with hooks. The check may reject the version, and a server may fail while a hook is running.
   ({
     at,
-    one,
+    pick: one,
   }) => `cluster 4 check=${one("yes", "2", "2,3")} after=${one("yes", "2", "no")}${one("", " hook-timeout=1s")}
 ${at(1_000)} upload c1 /site/a #1 files=2 bytes=200 to n1
 ${at(4_000)} upload c2 /site/a #2 files=3 bytes=200 canary=${one("n3", "n3/n1,n2", "n3,n4/n2")} to ${one("n1", "n2 n3")}
@@ -148,7 +148,7 @@ ${at(9_000)} upload c3 /site/a #${one("3", "4")} files=1 bytes=200 canary=${one(
   ({
     at,
     below: upTo,
-    one,
+    pick: one,
   }) => `cluster 3 longRequestMs=1000 longRequestsMin=1 followBlocksMin=${one("0", "1000")} movedBytesMin=1 sampledAfterBytes=20000
 disable ${one("n2", "n3", "c1")} long-answers
 at 5s upload c1 /site/a #${upTo(80)} files=7 bytes=500000 to n1 n2

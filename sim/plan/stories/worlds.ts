@@ -11,13 +11,13 @@ type World = (draw: Draw) => readonly string[];
 
 const DAY_S = 86_400;
 
-const olderDisks: World = ({ one }) => [
+const olderDisks: World = ({ pick: one }) => [
   `crash n2 ${one("images=old", "images=old", "indexes=old", "disk=old")}`,
 ];
 
-const otherDisks: World = ({ one }) => [`crash n2 ${one("images=empty", "indexes=empty", "disk=n3")}`];
+const otherDisks: World = ({ pick: one }) => [`crash n2 ${one("images=empty", "indexes=empty", "disk=n3")}`];
 
-const clocks: World = ({ one, below }) => [
+const clocks: World = ({ pick: one, below }) => [
   `clock n2 step=${one(`+${(31 + below(400)) * DAY_S}`, `+${(31 + below(20)) * DAY_S}`, `+${(1 + below(28)) * DAY_S}`, `-${100 + below(DAY_S)}`)}s`,
 ];
 
@@ -34,12 +34,12 @@ const addresses: World = ({ below }) =>
       ];
 
 /** Makes disk reads fail during start-up. */
-const failing: World = ({ one, below }) => {
+const failing: World = ({ pick: one, below }) => {
   const fail = `fail n2 ${one("list", "list", "read", "open_file", "open_directory", "*")} io count=${one("1", "5", "5", "20")}`;
   return [below(2) === 0 ? fail : `when n2 recovering call=*:${1 + below(120)} ${fail}`];
 };
 
-const files: World = ({ one }) => [
+const files: World = ({ pick: one }) => [
   one(
     "reload n2 moved=yes",
     "reload n2 versions=1",
@@ -61,7 +61,7 @@ const WORLDS: readonly (readonly [World, string])[] = [
 ];
 
 export function worldStory(draw: Draw): string {
-  const { at, below, one } = draw;
+  const { at, below, pick: one } = draw;
   const [world, rules] = WORLDS[below(WORLDS.length)] as (typeof WORLDS)[number];
   const isCleaned = rules.startsWith("clean");
   const lines = [...world(draw), ...(isCleaned || below(4) > 0 ? [] : failing(draw))];

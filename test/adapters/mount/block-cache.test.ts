@@ -35,7 +35,7 @@ async function opened(bytesMax = 64 * MIB): Promise<BlockCache> {
 
 function take(cache: BlockCache, hashes: Uint8Array, block: number): Promise<Uint8Array | null> {
   return new Promise((given) => {
-    if (!cache.take(hashes, block * 32, given)) given(null);
+    if (!cache.read(hashes, block * 32, given)) given(null);
   });
 }
 

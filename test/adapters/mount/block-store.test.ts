@@ -21,7 +21,7 @@ test("fails a read with EACCES quickly if all servers deny access, and at the de
     Promise.resolve(store.read(block, 1, block + 1)).catch((error: unknown) => errors.push(error));
   await vi.advanceTimersByTimeAsync(10_000);
   expect(errors).toEqual([]);
-  store.take(0, refused("deadline"));
+  store.deliver(0, refused("deadline"));
   refusing = "all";
   await vi.advanceTimersByTimeAsync(2_000);
   expect(errors).toMatchObject([{ errno: "EACCES" }, { errno: "EACCES" }]);
@@ -37,16 +37,16 @@ test("fails reads quickly after a timeout, until a server returns a block again"
       (error: unknown) => error,
     );
   const first = how(0);
-  store.take(0, refused("deadline"));
+  store.deliver(0, refused("deadline"));
   expect(await first).toMatchObject({ errno: "ETIMEDOUT" });
   const second = how(1);
   await vi.advanceTimersByTimeAsync(2_000);
   expect(await second).toMatchObject({ errno: "ETIMEDOUT" });
   expect(asked).toEqual([0, 1]); // the block is still requested, in case a server is back
 
-  store.take(1, accepted(Uint8Array.of(1)));
+  store.deliver(1, accepted(Uint8Array.of(1)));
   const third = how(2);
   await vi.advanceTimersByTimeAsync(20_000);
-  store.take(2, accepted(Uint8Array.of(2)));
+  store.deliver(2, accepted(Uint8Array.of(2)));
   expect(await third).toBe("read");
 });

@@ -98,7 +98,7 @@ function made(name: string, { size, base, cuts }: DrawnFile, index: IndexBody, c
         : { entry: findFile(index, `/${base.file}` as ByteString), size: kept },
     local: pieces.length === 0 ? null : { file, pieces },
   };
-  return { entry, seen };
+  return { entry, visible: seen };
 }
 
 function versionOf(index: IndexBody): Version {
@@ -158,10 +158,10 @@ test("hashes the visible content of every file, and can supply every new block t
       const completed = join(changes, "completed");
       const own = await changedTree(
         version,
-        { entries, isChanged: true, closed: [] },
-        { changes, completed, tell: () => undefined },
+        { entries, isChanged: true, privatePaths: [] },
+        { changes, completed, onProgress: () => undefined },
       );
-      const wanted = indexOf(new Map(files.map(({ seen }, at) => ["abcd".charAt(at), seen])));
+      const wanted = indexOf(new Map(files.map(({ visible: seen }, at) => ["abcd".charAt(at), seen])));
       expect(isSameTree(own.tree, wanted)).toBe(true);
 
       const runs = withMovedBlocks(own.tree, version.index, own, runsIn(own.tree, own));

@@ -50,7 +50,7 @@ type Open = { readonly name: string; readonly ino: Ino };
 type Edit = { readonly text: string | null; readonly over: string | null };
 
 class Story {
-  readonly lineage = new Lineage();
+  readonly ancestry = new Lineage();
   readonly cluster = new Cluster();
   readonly mounts: readonly Mount[];
   /** Edits of each mount that are not known to have been uploaded. */
@@ -63,7 +63,7 @@ class Story {
   }
 
   async begin(): Promise<void> {
-    await this.cluster.put(new Map(NAMES.map((each) => [each, this.lineage.write(null)])));
+    await this.cluster.put(new Map(NAMES.map((each) => [each, this.ancestry.write(null)])));
     for (const each of this.mounts) await each.begin();
   }
 
@@ -71,7 +71,7 @@ class Story {
     if (action.do === "upload") {
       const files = new Map(this.cluster.files);
       if (action.removes === 0) files.delete(action.name);
-      else files.set(action.name, this.lineage.write(files.get(action.name) ?? this.lastOf(action.name)));
+      else files.set(action.name, this.ancestry.write(files.get(action.name) ?? this.lastContentOf(action.name)));
       return this.cluster.put(files);
     }
     const mounted = this.mounts[action.mount] as Mount;
@@ -81,8 +81,8 @@ class Story {
         const over =
           mounted.read(action.name) ??
           edits.get(action.name)?.over ??
-          this.lastOf(action.name, mounted.image);
-        const text = this.lineage.write(over);
+          this.lastContentOf(action.name, mounted.image);
+        const text = this.ancestry.write(over);
         mounted.write(action.name, text);
         edits.set(action.name, { text, over });
         return;
@@ -113,7 +113,7 @@ class Story {
         const open = this.open[action.mount] ?? null;
         if (open === null) return;
         const over = mounted.readOpen(open.ino);
-        const text = this.lineage.write(over);
+        const text = this.ancestry.write(over);
         try {
           mounted.writeOpen(open.ino, text);
         } catch (error) {
@@ -136,14 +136,14 @@ class Story {
     const versions = this.cluster.history.length;
     const end = await mounted.commit(redo, broken);
     if (end === "faulted") this.open[nth] = null; // the mount process may have restarted
-    if (this.cluster.history.length > versions) this.checkStep(before, this.cluster.files, edits);
+    if (this.cluster.history.length > versions) this.checkUpload(before, this.cluster.files, edits);
     if (end === "conflict") {
       // A conflict is genuine only if another author changed a file without seeing this mount's edit.
       const isReal = [...edits].some(([name, { text, over }]) => {
         const there = this.cluster.files.get(name) ?? null;
-        return there !== text && !(there !== null && this.lineage.hasSeen(text ?? over, there));
+        return there !== text && !(there !== null && this.ancestry.hasSeen(text ?? over, there));
       });
-      expect(isReal, `a mount conflicts with its own upload: ${mounted.said.join()}`).toBe(true);
+      expect(isReal, `a mount conflicts with its own upload: ${mounted.errors.join()}`).toBe(true);
       mounted.discard();
       edits.clear();
     }
@@ -153,8 +153,8 @@ class Story {
       const there = files.get(name) ?? null;
       // If a killed commit reached the servers, other authors may already have edited its content further.
       const isThere =
-        there === text || (text !== null && there !== null && this.lineage.hasSeen(there, text));
-      const isRemoved = text !== null && there === null && this.wasThere(name, text);
+        there === text || (text !== null && there !== null && this.ancestry.hasSeen(there, text));
+      const isRemoved = text !== null && there === null && this.wasUploaded(name, text);
       const isNewer = text === null && there !== null;
       expect(
         isThere || isRemoved || isNewer,
@@ -169,23 +169,23 @@ class Story {
   }
 
   /** Returns the last content that a deleted file had on the servers, up to the version `image`. */
-  lastOf(name: string, image = this.cluster.image): string | null {
+  lastContentOf(name: string, image = this.cluster.image): string | null {
     const seen = this.cluster.history.slice(0, this.cluster.history.lastIndexOf(image) + 1);
     const texts = seen.map((each) => this.cluster.stored(each).files.get(name));
     return texts.findLast((text) => text !== undefined) ?? null;
   }
 
-  wasThere(name: string, text: string): boolean {
+  wasUploaded(name: string, text: string): boolean {
     return this.cluster.history.some((image) => this.cluster.stored(image).files.get(name) === text);
   }
 
   /** Checks that an upload overwrites only content that its author has seen. */
-  checkStep(before: Files, after: Files, edits: ReadonlyMap<string, Edit>): void {
+  checkUpload(before: Files, after: Files, edits: ReadonlyMap<string, Edit>): void {
     for (const [name, was] of before) {
       const is = after.get(name) ?? null;
       if (is === was) continue;
       const seen = is ?? edits.get(name)?.over ?? null;
-      expect(this.lineage.hasSeen(seen, was), `${name}: ${was} was overwritten unseen by ${is}`).toBe(true);
+      expect(this.ancestry.hasSeen(seen, was), `${name}: ${was} was overwritten unseen by ${is}`).toBe(true);
     }
   }
 

@@ -103,7 +103,7 @@ export class Cluster {
       blake2b(Buffer.from(text), builder.hashes, first * 32);
       this.#texts.set(toHex(builder.hashes.subarray(first * 32, first * 32 + 32)), text);
     }
-    await this.take(build(builder));
+    await this.publish(build(builder));
   }
 
   /** Returns true if the cluster has the block. Stores the block first if `text` is given. */
@@ -112,7 +112,7 @@ export class Cluster {
     return this.#texts.has(hash);
   }
 
-  async take(tree: IndexBody): Promise<ImageId> {
+  async publish(tree: IndexBody): Promise<ImageId> {
     const { index, text } = await printTree(tree);
     const files = new Map<string, string>();
     for (let entry = 0; entry < index.entryCount; entry++) {
@@ -163,7 +163,7 @@ export class Mount {
   #faultPointCount = 0;
   /** True while the mount switches to the uploaded version. A kill in that phase hits the mount process. */
   #isSettling = false;
-  readonly said: string[] = [];
+  readonly errors: string[] = [];
 
   constructor(cluster: Cluster, directory: string, planted: Planted) {
     this.#cluster = cluster;
@@ -205,7 +205,7 @@ export class Mount {
   inoOf(name: string): Ino | null {
     try {
       const { ino } = this.#tree.find(ROOT, name as ByteString);
-      if (this.#known.get(name) !== ino) this.#tree.learnt(ino);
+      if (this.#known.get(name) !== ino) this.#tree.recordLookup(ino);
       this.#known.set(name, ino);
       return ino;
     } catch (error) {
@@ -261,7 +261,7 @@ export class Mount {
     this.#tree.discard({ version, times: new BigInt64Array(version.index.entryCount) });
     this.#version = version;
     note();
-    this.#stateDirectory.sent.clear();
+    this.#stateDirectory.uploadLog.clear();
   }
 
   /**
@@ -272,12 +272,12 @@ export class Mount {
     fault: Fault | null,
   ): Promise<"made" | "unchanged" | "conflict" | "again" | "faulted"> {
     [this.#fault, this.#faultPointCount, this.#isSettling] = [fault, 0, false];
-    this.said.length = 0;
+    this.errors.length = 0;
     try {
       const status = await this.#upload(redo);
       this.#fault = null;
       if (status !== "failed") return status;
-      const said = this.said.at(-1) ?? "";
+      const said = this.errors.at(-1) ?? "";
       return said.startsWith("conflict") ? "conflict" : said.startsWith("superseded") ? "again" : "faulted";
     } catch (error) {
       if (!(error instanceof Killed)) throw error;
@@ -296,15 +296,15 @@ export class Mount {
     const { index } = this.#version;
     const mounted = {
       directory: "./site",
-      kept: "your changes are kept",
+      keptMessage: "your changes are kept",
       version: this.#version,
       changes,
       draft: readDraft(index, changes),
-      sent,
+      uploadLog: sent,
       cacheBytes: 0,
     };
     const options = { ...OPTIONS, redo: redo ? 10 : 0 };
-    const voice = voiceWith({ trouble: (code, message) => void this.said.push(`${code}: ${message}`) });
+    const voice = voiceWith({ error: (code, message) => void this.errors.push(`${code}: ${message}`) });
     const end = await commitChanges(options, mounted, voice, [], this.#serversFor);
     if (end.kind === "failed") return "failed";
     if (end.kind === "unchanged") return "unchanged";
@@ -312,7 +312,7 @@ export class Mount {
     try {
       const settling = {
         ...this.#stateDirectory,
-        sent: this.#mutant === "kept_text" ? { ...sent, read: async () => [] } : sent,
+        uploadLog: this.#mutant === "kept_text" ? { ...sent, read: async () => [] } : sent,
       };
       const versions = this.#versions();
       const settled = await settleTree(
@@ -326,7 +326,7 @@ export class Mount {
       this.#version = settled.version;
     } catch (error) {
       if (error instanceof Killed) throw error;
-      this.said.push(`unsettled: ${String(error)}`);
+      this.errors.push(`unsettled: ${String(error)}`);
       return "failed";
     }
     return "made";
@@ -353,15 +353,15 @@ export class Mount {
     }
   }
 
-  #sent(): MountFolder["sent"] {
-    const { sent } = this.#stateDirectory;
+  #sent(): MountFolder["uploadLog"] {
+    const { uploadLog: sent } = this.#stateDirectory;
     if (this.#mutant === "forgotten_upload")
       return {
-        isOpen: () => false,
+        hasAttempts: () => false,
         read: async () => [],
         begin: () => ({ add: () => undefined, drop: () => undefined }),
         has: () => false,
-        arrived: () => undefined,
+        markArrived: () => undefined,
         clear: () => undefined,
       };
     return {
@@ -407,11 +407,11 @@ export class Mount {
       } as const;
     };
     const times = {
-      of: async (version: Version) => new BigInt64Array(version.index.entryCount),
+      timesOf: async (version: Version) => new BigInt64Array(version.index.entryCount),
       wanted: true as const,
-      keep: () => undefined,
+      store: () => undefined,
     };
-    return { known, newest: () => known(this.#cluster.image), times };
+    return { byImageId: known, newest: () => known(this.#cluster.image), times };
   }
 
   readonly #serversFor: typeof serversOf = (_, { storage, changes }): Servers => {
@@ -425,7 +425,7 @@ export class Mount {
       },
       isOnHalf: async () => true,
       replacedAt: async () => [], // `replace` detects a newer version instead
-      had: async (images) => {
+      wasCommitted: async (images) => {
         this.#faultPoint();
         return images.some((image) => cluster.history.slice(-VERSIONS_KEPT).includes(image));
       },
@@ -447,7 +447,7 @@ export class Mount {
             const read = await disk({ kind: "read_source", ...request });
             if (read.kind === "bytes") cluster.has(hash, Buffer.from(read.bytes).toString());
           }
-        await cluster.take(tree);
+        await cluster.publish(tree);
         this.#faultPoint();
         return { status: 0, image };
       },

@@ -27,9 +27,9 @@ test("a command reports that the mount has ended when the socket is reset", asyn
   const server = createServer({ pauseOnConnect: true }, (socket) => setTimeout(() => socket.destroy(), 50));
   await once(server.listen(join(folder, CONTROL)), "listening");
   const talk = await talkTo(folder);
-  expect(await talk?.ask({ ask: "end" })).toEqual({ trouble: ENDED });
+  expect(await talk?.request({ ask: "end" })).toEqual({ trouble: ENDED });
   await talk?.closed;
-  expect(await talk?.ask({ ask: "end" }), "later requests get the same error").toEqual({ trouble: ENDED });
+  expect(await talk?.request({ ask: "end" }), "later requests get the same error").toEqual({ trouble: ENDED });
   server.close();
 });
 
@@ -55,13 +55,13 @@ test("a second command gets a busy response until the first one's upload has set
     ask === "settle" ? new Promise((done) => (settled = done)) : { trouble: null };
   const control = await openControl(folder, answer, () => {});
   const [first, second] = [await talkTo(folder), await talkTo(folder)];
-  await first?.ask({ ask: "hold" });
-  const settling = first?.ask({ ask: "settle", image: "ab".repeat(32) as ImageId });
+  await first?.request({ ask: "hold" });
+  const settling = first?.request({ ask: "settle", image: "ab".repeat(32) as ImageId });
   await until(() => settled !== null);
-  expect(await second?.ask({ ask: "hold" })).toEqual({ trouble: BUSY });
+  expect(await second?.request({ ask: "hold" })).toEqual({ trouble: BUSY });
   settled!({ trouble: null });
   await settling;
-  expect(await second?.ask({ ask: "hold" })).toEqual({ trouble: null });
+  expect(await second?.request({ ask: "hold" })).toEqual({ trouble: null });
   second?.close();
   await control.close();
 });
@@ -73,15 +73,15 @@ test.each(["settles", "is killed"])("an unmount waits until the uploading comman
     () => {},
   );
   const [first, second] = [await talkTo(folder), await talkTo(folder)];
-  await first?.ask({ ask: "hold" });
+  await first?.request({ ask: "hold" });
   let isFree = false;
   const closing = control.close().then(() => (isFree = true));
-  expect(await second?.ask({ ask: "hold" })).toEqual({ trouble: ENDED });
+  expect(await second?.request({ ask: "hold" })).toEqual({ trouble: ENDED });
   expect(await talkTo(folder)).toBeNull();
   expect(isFree).toBe(false);
   if (end === "is killed") first?.close();
   else
-    expect(await first?.ask({ ask: "settle", image: "ab".repeat(32) as ImageId })).toEqual({
+    expect(await first?.request({ ask: "settle", image: "ab".repeat(32) as ImageId })).toEqual({
       trouble: null,
     });
   await Promise.all([closing, first?.closed, second?.closed]);

@@ -21,8 +21,8 @@ function readRequest(number: number, length: number): Buffer {
 function optionsFor(files: FileSystem): Parameters<typeof createRequests>[1] {
   return {
     files,
-    sight: { uid: 0, gid: 0, validMs: 0 },
-    room: () => ({ totalBytes: 0, freeBytes: 0 }),
+    defaults: { uid: 0, gid: 0, validMs: 0 },
+    usage: () => ({ totalBytes: 0, freeBytes: 0 }),
     deadlineMs: 60_000,
     catchUp: null,
     crashed: (error) => {
@@ -43,7 +43,7 @@ test("lists a directory from any offset on a newly opened handle", () => {
       .toString("latin1")
       .replace(/[^a-z.]/g, "");
   };
-  const requests = createRequests({ answer, notify: async () => {}, end: () => {} }, optionsFor(files));
+  const requests = createRequests({ respond: answer, notify: async () => {}, end: () => {} }, optionsFor(files));
   const list = (handle: number, from: number): string => {
     const request = Buffer.alloc(REQUEST_BYTES + 40);
     request.writeUInt32LE(OPERATION.readdir, 4);
@@ -68,7 +68,7 @@ test("fails Linux's retry of a timed-out read immediately, but contacts the serv
   } as unknown as FileSystem;
   let answered = (_errno: number): void => {};
   const requests = createRequests(
-    { answer: (_request, errno) => answered(errno), notify: async () => {}, end: () => {} },
+    { respond: (_request, errno) => answered(errno), notify: async () => {}, end: () => {} },
     optionsFor(files),
   );
   const errnoOfRead = (number: number, length: number): Promise<number> =>

@@ -32,16 +32,16 @@ async function blockedWith(signal: NodeJS.Signals): Promise<number> {
 }
 
 /** Sends a request that blocks, followed by a FUSE INTERRUPT for it. */
-function interrupt(operation: number, thread: number): { answers: number[]; finish: () => void } {
+function interrupt(operation: number, thread: number): { errnos: number[]; finish: () => void } {
   const answers: number[] = [];
   let arrive = (): void => {};
   const block = new Promise<readonly Uint8Array[]>((done) => (arrive = () => done([])));
   const requests = createRequests(
-    { answer: (_, errno) => void answers.push(errno), notify: async () => {}, end: () => {} },
+    { respond: (_, errno) => void answers.push(errno), notify: async () => {}, end: () => {} },
     {
       files: { read: () => block, changes: { write: () => {} } } as unknown as FileSystem,
-      sight: { uid: 0, gid: 0, validMs: 0 },
-      room: () => ({ totalBytes: 0, freeBytes: 0 }),
+      defaults: { uid: 0, gid: 0, validMs: 0 },
+      usage: () => ({ totalBytes: 0, freeBytes: 0 }),
       deadlineMs: 60_000,
       catchUp: async () => {},
       crashed: (error) => expect.unreachable(String(error)),
@@ -60,13 +60,13 @@ function interrupt(operation: number, thread: number): { answers: number[]; fini
     arrive();
     requests.release();
   };
-  return { answers, finish };
+  return { errnos: answers, finish };
 }
 
 test.each(["open", "read", "write"] as const)(
   "%s succeeds when the caller receives a signal that it handles",
   async (name) => {
-    const { answers, finish } = interrupt(OPERATION[name], await blockedWith("SIGUSR1"));
+    const { errnos: answers, finish } = interrupt(OPERATION[name], await blockedWith("SIGUSR1"));
     finish();
     await until("the request is answered", () => answers.length > 0);
     expect(answers).toEqual([0]);
@@ -74,7 +74,7 @@ test.each(["open", "read", "write"] as const)(
 );
 
 test("a fatal signal cancels a request even though Linux sends no second INTERRUPT", async () => {
-  const { answers, finish } = interrupt(OPERATION.write, await blockedWith("SIGUSR1"));
+  const { errnos: answers, finish } = interrupt(OPERATION.write, await blockedWith("SIGUSR1"));
   expect(answers).toEqual([]);
   child?.kill("SIGQUIT");
   await until("the request is cancelled", () => answers.length > 0);
@@ -83,7 +83,7 @@ test("a fatal signal cancels a request even though Linux sends no second INTERRU
 });
 
 test("a handled SIGINT cancels a blocked request, so that the handler can run", async () => {
-  const { answers } = interrupt(OPERATION.read, await blockedWith("SIGINT"));
+  const { errnos: answers } = interrupt(OPERATION.read, await blockedWith("SIGINT"));
   expect(answers).toEqual([]);
   await until("the request is cancelled", () => answers.length > 0);
   expect(answers).toEqual([EINTR]);

@@ -32,7 +32,7 @@ describe.runIf(canMount)("shell commands in a FUSE mount", () => {
       directory: site,
       isShared: true,
       tree,
-      folder: top,
+      stateDirectory: top,
       isPinned: false,
       catchUp: null,
       accessMs: 1_000,
@@ -49,7 +49,7 @@ describe.runIf(canMount)("shell commands in a FUSE mount", () => {
   });
   afterAll(async () => {
     mounted.detach();
-    await mounted.gone;
+    await mounted.unmounted;
     tree.close();
     fs.rmSync(top, { recursive: true, force: true });
   });
@@ -120,7 +120,7 @@ describe.runIf(canMount)("shell commands in a FUSE mount", () => {
       program.stdout?.on("data", (text: string) => done(void (said += text))),
     );
     const next = madeVersion({ ...START, log: { bytes: "log of others\n" } }, SIGNED_MS + 60_000);
-    await mounted.renew(tree.discard(dated(next)));
+    await mounted.invalidateCaches(tree.discard(dated(next)));
     program.stdin?.end("go\n");
     await ended;
     expect(said).toBe("open\nfailed\n");

@@ -6,12 +6,12 @@ import * as fs from "node:fs";
 import type { Made } from "./made-version.ts";
 
 export type Directory = Readonly<Record<string, Made>>;
-/** Metadata of a file. `same` is the first path with the same inode, which identifies hard links. */
+/** Metadata of a file. `firstPath` is the first path with the same inode, which identifies hard links. */
 export type Mark = {
   readonly path: string;
   readonly mode: number;
   readonly names: number;
-  readonly same: string;
+  readonly firstPath: string;
 };
 
 export const bytesOfPath = (...parts: readonly string[]): Buffer => Buffer.from(parts.join("/"), "latin1");
@@ -76,7 +76,7 @@ export function marksOf(
   return files.map(({ path, ino, mode, names }) => {
     const same = first.get(ino) ?? path;
     first.set(ino, same);
-    return { path, mode, names, same };
+    return { path, mode, names, firstPath: same };
   });
 }
 

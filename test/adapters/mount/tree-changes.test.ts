@@ -100,10 +100,10 @@ test("a file that stays open across an upload continues on top of the new versio
   const folder = newFolder();
   const { tree, changes } = opened(folder);
   const log = changes.createFile(ROOT, named("log"), 0o644).ino;
-  tree.learnt(log);
+  tree.recordLookup(log);
   changes.write(log, 0, Buffer.from("one "));
   const gone = find(tree, "text");
-  tree.learnt(gone);
+  tree.recordLookup(gone);
   changes.write(gone, 0, Buffer.from("open"));
   changes.removeFile(ROOT, named("text"));
   const { text: _, ...others } = START;
@@ -122,7 +122,7 @@ test("a file that stays open across an upload continues on top of the new versio
   changes.write(gone, 4, Buffer.from("!"));
   expect(await textOf(tree, gone)).toBe("open!");
   expect(namesOf(tree)).toEqual(["big", "folder", "log"]);
-  tree.forgotten(gone, 1);
+  tree.forget(gone, 1);
   expect(errnoOf(() => tree.attributesOf(gone))).toBe("ENOENT");
   tree.close();
 });
@@ -131,7 +131,7 @@ test("discarding changes restores the version, while open files keep their conte
   const folder = newFolder();
   const { tree, changes } = opened(folder);
   const [text, x] = [find(tree, "text"), find(tree, "folder", "x")];
-  for (const ino of [text, x]) tree.learnt(ino);
+  for (const ino of [text, x]) tree.recordLookup(ino);
   changes.write(text, 0, Buffer.from("TEXT"));
   changes.rename(at("folder"), at("moved"), "replace");
   expect(tree.isChanged).toBe(true);
@@ -142,7 +142,7 @@ test("discarding changes restores the version, while open files keep their conte
   expect(await textOf(tree, find(tree, "text"))).toBe("text");
   expect(await textOf(tree, text)).toBe("TEXT");
   expect(await textOf(tree, x)).toBe("x");
-  tree.forgotten(text, 1);
+  tree.forget(text, 1);
   tree.close();
   const later = opened(folder).tree;
   expect(fs.readdirSync(join(folder, "data"))).toEqual([]);
@@ -152,7 +152,7 @@ test("discarding changes restores the version, while open files keep their conte
 test("discarding changes for a new version drops them, even from a file of the same size", async () => {
   const { tree, changes } = opened(newFolder());
   const text = find(tree, "text");
-  tree.learnt(text);
+  tree.recordLookup(text);
   changes.write(text, 0, Buffer.from("TEXT"));
   const before = tree.attributesOf(ROOT).modifiedNs;
   tree.discard(dated(madeVersion({ ...START, more: { bytes: "more" } }, SIGNED_MS)));
@@ -279,7 +279,7 @@ test.runIf(isSmall)(
     const { tree, changes } = opened(small);
     const bytes = Buffer.alloc(100_000, "b");
     const { ino } = changes.createFile(ROOT, named("full"), 0o644);
-    tree.learnt(ino);
+    tree.recordLookup(ino);
     let size = 0;
     while (errnoOf(() => changes.write(ino, size, bytes)) === "done") size += bytes.length;
     expect(size).toBeGreaterThan(300_000);
@@ -296,7 +296,7 @@ test.runIf(isSmall)(
     expect(made).toBeGreaterThan(500);
     for (const name of ["big", "text"]) changes.removeFile(ROOT, named(name));
     changes.removeFile(ROOT, named("full"));
-    tree.forgotten(ino, 1);
+    tree.forget(ino, 1);
     const next = changes.createFile(ROOT, named("next"), 0o644);
     changes.write(next.ino, 0, bytes);
     changes.write(next.ino, bytes.length, bytes);

@@ -93,7 +93,7 @@ type Open = { readonly ino: Ino; readonly file: number; isReplaced: boolean };
 type Pair = {
   tree: Tree;
   version: MadeVersion;
-  folder: string;
+  changesDirectory: string;
   readonly real: string;
   readonly open: Map<number, Open>;
 };
@@ -151,7 +151,7 @@ function changesIn(tree: Tree): Changes {
 
 function closeAll(pair: Pair): void {
   for (const { ino, file } of pair.open.values()) {
-    pair.tree.forgotten(ino, 1);
+    pair.tree.forget(ino, 1);
     fs.closeSync(file);
   }
   pair.open.clear();
@@ -161,10 +161,10 @@ function closeAll(pair: Pair): void {
 function killAndStart(pair: Pair, isShortened: boolean): void {
   const [seen, times] = [timesIn(pair.tree), pair.tree.times.slice()];
   const left = newFolder();
-  fs.cpSync(pair.folder, left, { recursive: true });
+  fs.cpSync(pair.changesDirectory, left, { recursive: true });
   closeAll(pair);
   pair.tree.close();
-  pair.folder = left;
+  pair.changesDirectory = left;
   pair.version = made(directoryOf(pair.version)); // closing the tree also closed its version
   const { index } = pair.version;
   if (isShortened) {
@@ -288,7 +288,7 @@ function run(pair: Pair, each: Action, mark: string): void {
     case "open": {
       const before = open.get(each.handle);
       if (before !== undefined) {
-        tree.forgotten(before.ino, 1);
+        tree.forget(before.ino, 1);
         fs.closeSync(before.file);
         open.delete(each.handle);
       }
@@ -298,7 +298,7 @@ function run(pair: Pair, each: Action, mark: string): void {
           const found = attributesAt(tree, each.path);
           if (found.kind === "link") throw new ErrnoError("ELOOP");
           if (found.kind === "directory") throw new ErrnoError("EISDIR");
-          tree.learnt(found.ino);
+          tree.recordLookup(found.ino);
           ({ ino } = found);
         },
         () => {
@@ -404,7 +404,7 @@ test("behaves like a real directory under random operations, kills and uploads",
     const pair: Pair = {
       tree: createTree({ ...dated(version), changes: folder }),
       version,
-      folder,
+      changesDirectory: folder,
       real,
       open: new Map(),
     };
@@ -423,7 +423,7 @@ test("behaves like a real directory under random operations, kills and uploads",
         expectEqual([bits, names], [wanted & 0o7777, nlink]);
       }
     }
-    checkDraft(readDraft(pair.version.index, pair.folder), pair.version, readReal(real));
+    checkDraft(readDraft(pair.version.index, pair.changesDirectory), pair.version, readReal(real));
     killAndStart(pair, false);
     expect(readTree(pair.tree, ROOT)).toEqual(readReal(real));
     pair.tree.close();

@@ -53,11 +53,11 @@ test("a draft lists the new private files that an upload would make world-readab
   const secret = changes.createDirectory(ROOT, named("secret"), 0o700).ino;
   put(changes, secret, "below", 0o600);
   put(changes, inner, "new", 0o644);
-  expect(readDraft(version.index, folder).closed).toEqual(["/key", "/secret"]);
+  expect(readDraft(version.index, folder).privatePaths).toEqual(["/key", "/secret"]);
   // Content of the mounted version is already readable on the servers, whatever its local mode or name.
   changes.setMode(inner, 0o700);
   changes.setMode(tree.find(ROOT, named("text")).ino, 0o700);
   changes.rename({ directory: ROOT, name: named("text") }, { directory: inner, name: named("t") }, "keep");
-  expect(readDraft(version.index, folder).closed).toEqual(["/folder/new", "/key", "/secret"]);
+  expect(readDraft(version.index, folder).privatePaths).toEqual(["/folder/new", "/key", "/secret"]);
   tree.close();
 });

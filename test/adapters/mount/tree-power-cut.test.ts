@@ -48,7 +48,7 @@ const START = { old: { bytes: "of the version" } };
 const named = (text: string): ByteString => text as ByteString;
 let folders = 0;
 
-function begin(): { readonly tree: Tree; readonly changes: Changes; readonly afterCut: () => Tree } {
+function begin(): { readonly tree: Tree; readonly changes: Changes; readonly openAfterPowerCut: () => Tree } {
   saved.clear(); // inode numbers of deleted files are reused
   const folder = join(top, String(folders++));
   const tree = createTree({ ...dated(madeVersion(START, 1_700_000_000_000)), changes: folder });
@@ -58,7 +58,7 @@ function begin(): { readonly tree: Tree; readonly changes: Changes; readonly aft
     restore(fs.statSync(folder), left);
     return createTree({ ...dated(madeVersion(START, 1_700_000_000_000)), changes: left });
   };
-  return { tree, changes: tree.changes, afterCut };
+  return { tree, changes: tree.changes, openAfterPowerCut: afterCut };
 }
 
 function put(changes: Changes, name: string, text: string): Ino {
@@ -75,7 +75,7 @@ async function contentOf(tree: Tree): Promise<Readonly<Record<string, string>>> 
 }
 
 test("a synced file keeps its content and its name after a power cut", async () => {
-  const { changes, afterCut } = begin();
+  const { changes, openAfterPowerCut: afterCut } = begin();
   const ino = put(changes, "new", "first");
   changes.sync(ino);
   changes.write(ino, 5, Buffer.from(" and second"));
@@ -86,7 +86,7 @@ test("a synced file keeps its content and its name after a power cut", async () 
 });
 
 test("a file replaced by a rename has either its old or its new content after a power cut", async () => {
-  const { changes, afterCut } = begin();
+  const { changes, openAfterPowerCut: afterCut } = begin();
   put(changes, "old.tmp", "saved without a sync");
   changes.rename(
     { directory: ROOT, name: named("old.tmp") },
@@ -99,7 +99,7 @@ test("a file replaced by a rename has either its old or its new content after a 
 });
 
 test("a synced file survives until its deletion is durable, which many later deletions eventually force", async () => {
-  const { changes, afterCut } = begin();
+  const { changes, openAfterPowerCut: afterCut } = begin();
   changes.sync(put(changes, "kept", "kept"));
   changes.removeFile(ROOT, named("kept"));
   expect(await contentOf(afterCut())).toMatchObject({ kept: "kept" });

@@ -34,7 +34,7 @@ function opened(): { readonly tree: Tree; readonly changes: Changes } {
 
 function known(tree: Tree, name: string): Ino {
   const { ino } = tree.find(ROOT, named(name));
-  tree.learnt(ino);
+  tree.recordLookup(ino);
   return ino;
 }
 

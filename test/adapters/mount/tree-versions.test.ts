@@ -116,8 +116,8 @@ test("unchanged files keep their inode number and mtime across a version switch,
   const tree = createTree({ ...dated(first), changes: null });
   const paths = ["a", "a-b", "a/x", "a/inner", "a/inner/\xff", "big", "link", "a0"];
   const before = new Map(paths.map((path) => [path, find(tree, path)]));
-  for (const ino of before.values()) tree.learnt(ino);
-  const outdated = tree.show(dated(second));
+  for (const ino of before.values()) tree.recordLookup(ino);
+  const outdated = tree.switchTo(dated(second));
   const number = (path: string): Ino => before.get(path) ?? 0;
 
   for (const path of ["a", "a/x", "big"]) expect(find(tree, path)).toBe(number(path));
@@ -133,9 +133,9 @@ test("unchanged files keep their inode number and mtime across a version switch,
   expect(await textOf(tree, number("a/inner/\xff"))).toBe("byte");
   expect(tree.targetOf(number("link"))).toBe("a/x");
   expect(errnoOf(() => tree.find(number("a/inner"), name("\xff")))).toBe("ENOENT");
-  tree.forgotten(number("a-b"), 1);
+  tree.forget(number("a-b"), 1);
   expect(first.isClosed).toBe(false);
-  tree.forgotten(number("a/inner/\xff"), 1);
+  tree.forget(number("a/inner/\xff"), 1);
   expect(first.isClosed).toBe(true);
   expect(await textOf(tree, number("big"))).toBe(Buffer.from(BIG).toString("latin1"));
   tree.close();
@@ -145,7 +145,7 @@ test("unchanged files keep their inode number and mtime across a version switch,
 test("gives a directory a different mtime in each version, so that Linux lists it again", () => {
   const tree = createTree({ ...dated(madeVersion(FIRST, SIGNED_MS)), changes: null });
   const times = [SECOND, FIRST, SECOND].map((root) => {
-    tree.show(dated(madeVersion(root, SIGNED_MS)));
+    tree.switchTo(dated(madeVersion(root, SIGNED_MS)));
     return tree.attributesOf(ROOT).modifiedNs;
   });
   expect(new Set(times).size).toBe(3);
@@ -155,25 +155,25 @@ test("closes the old version immediately when Linux references none of its inode
   const first = madeVersion(FIRST, SIGNED_MS);
   const tree = createTree({ ...dated(first), changes: null });
   const ino = find(tree, "a-b");
-  tree.learnt(ino);
-  tree.learnt(ino);
-  tree.forgotten(ino, 2);
-  tree.show(dated(madeVersion(SECOND, SIGNED_MS)));
+  tree.recordLookup(ino);
+  tree.recordLookup(ino);
+  tree.forget(ino, 2);
+  tree.switchTo(dated(madeVersion(SECOND, SIGNED_MS)));
   expect(first.isClosed).toBe(true);
 });
 
 test("an unchanged file keeps its inode number across many versions while Linux references it", () => {
   const tree = createTree({ ...dated(madeVersion(FIRST, SIGNED_MS)), changes: null });
   const [directory, file] = [find(tree, "a"), find(tree, "a/x")];
-  tree.learnt(file);
+  tree.recordLookup(file);
   for (let round = 1; round < 5; round++) {
-    tree.show(
+    tree.switchTo(
       dated(madeVersion({ ...SECOND, "a-b": { bytes: `round ${round}` } }, SIGNED_MS + round * 1_000)),
     );
     expect(find(tree, "a/x")).toBe(file);
   }
-  tree.learnt(find(tree, "a"));
-  tree.forgotten(file, 1);
+  tree.recordLookup(find(tree, "a"));
+  tree.forget(file, 1);
   expect(find(tree, "a/x")).not.toBe(file);
   expect(directory).toBeGreaterThan(ROOT);
 });

@@ -85,7 +85,7 @@ function client(more: Partial<ClientTrust> = {}) {
     isOneCluster: true,
     hostOf: (address) => `node:${address.split(":")[1]}`,
     keys: () => Promise.resolve([]),
-    tell: (each) => news.push(each),
+    notify: (each) => news.push(each),
     failed: (error) => {
       throw error;
     },
@@ -96,7 +96,7 @@ function client(more: Partial<ClientTrust> = {}) {
     ends.push(() => session.socket.destroy());
     return session;
   };
-  return { dialler, news, open };
+  return { dialler, notices: news, open };
 }
 
 const knownText = (): string => readFileSync(join(folder, "a", "known_clusters"), "utf8");
@@ -111,36 +111,36 @@ test("connects in plaintext until the server requires TLS, then reports and pins
   expect([session.proved, session.proof]).toEqual([{ by: "cluster", key: one.id }, null]);
   await first.open(address);
   const host = `node:${address.split(":")[1]}`;
-  expect(first.news).toEqual([{ kind: "new_cluster", host, key: one.id, why: null }]);
+  expect(first.notices).toEqual([{ kind: "new_cluster", host, key: one.id, why: null }]);
   expect(knownText()).toBe(`${host} ${one.id}\n`);
   expect(statSync(join(folder, "a", "known_clusters")).mode & 0o777).toBe(0o600);
 
   const later = client();
   expect(later.dialler.wantsTls(address, false)).toBe(true);
   await later.open(address);
-  expect(later.news).toEqual([]);
+  expect(later.notices).toEqual([]);
 });
 
 test("rejects a server whose key differs from the pinned one, and sends it no proof", async () => {
   const { address, accepted } = await serverWith(other);
   const host = `node:${address.split(":")[1]}`;
   const known = readKnownClusters(join(folder, "a", "known_clusters"));
-  known.keep(host, [one.id]);
+  known.save(host, [one.id]);
   const late = client({ keys: () => Promise.reject(new Error("no signing key should be requested")) });
   await expect(late.open(address)).rejects.toThrow(other.id);
   await expect(late.open(address)).rejects.toThrow(other.id);
-  expect(late.news).toEqual([{ kind: "other_cluster", host, key: other.id, expected: "known" }]);
+  expect(late.notices).toEqual([{ kind: "other_cluster", host, key: other.id, expected: "known" }]);
   await until(() => accepted.every((socket) => socket.destroyed));
   expect(knownText()).toBe(`${host} ${one.id}\n`);
 
   const named = client({ named: [two.id] });
   await expect(named.open(address)).rejects.toThrow(other.id);
-  expect(named.news).toEqual([{ kind: "other_cluster", host, key: other.id, expected: "named" }]);
+  expect(named.notices).toEqual([{ kind: "other_cluster", host, key: other.id, expected: "named" }]);
 });
 
 test("rejects a discovered server of another cluster, unless the command targets several clusters", async () => {
   const [first, second] = [await serverWith(one), await serverWith(other)];
-  const { dialler, open, news } = client();
+  const { dialler, open, notices: news } = client();
   await open(first.address);
   expect(dialler.wantsTls(second.address, false)).toBe(true);
   await expect(open(second.address)).rejects.toThrow(other.id);
@@ -149,7 +149,7 @@ test("rejects a discovered server of another cluster, unless the command targets
   const both = client({ isOneCluster: false });
   expect(both.dialler.wantsTls(second.address, false)).toBe(false);
   await both.open(second.address);
-  expect(both.news).toMatchObject([{ kind: "new_cluster", key: other.id }]);
+  expect(both.notices).toMatchObject([{ kind: "new_cluster", key: other.id }]);
 });
 
 test("follows a key rotation when it contacts a server during the rotation", async () => {
@@ -163,7 +163,7 @@ test("follows a key rotation when it contacts a server during the rotation", asy
   const later = client({ hostOf: () => host });
   await later.open(after.address);
   later.dialler.acceptsKeys?.(after.address, two.id);
-  expect([later.news, knownText()]).toEqual([[], `${REPLACED}${host} ${two.id}\n`]);
+  expect([later.notices, knownText()]).toEqual([[], `${REPLACED}${host} ${two.id}\n`]);
   // A script may still name the old key: `known_clusters` records its successor.
   await client({ named: [one.id] }).open(after.address);
   // The client ignores key lists that share no trusted key or that contain an invalid fingerprint.
@@ -229,7 +229,7 @@ test("signs a session with the unlocked keys first, and with all keys after the 
     asked.push(mayAsk);
     return Promise.resolve(mayAsk ? [near, locked] : [near]);
   };
-  const { dialler, open, news } = client({ keys });
+  const { dialler, open, notices: news } = client({ keys });
   const provedBy = async (): Promise<readonly string[]> => {
     const { proof } = await open(address);
     const claimed = parseProof(proof ?? undefined);
@@ -253,7 +253,7 @@ test("signs a session with the unlocked keys first, and with all keys after the 
 test("reports a plaintext server where TLS is expected, but not a server that refuses the connection", async () => {
   const plain = await listen(createPlain((socket) => socket.end("HTTP/1.1 400 Bad Request\r\n\r\n")));
   const ending = await listen(createPlain((socket) => socket.destroy()));
-  const { open, news, dialler } = client({ named: [one.id] });
+  const { open, notices: news, dialler } = client({ named: [one.id] });
   expect(dialler.wantsTls(plain, false)).toBe(true);
   for (const address of [plain, ending, "127.0.0.1:1" as Address])
     await expect(open(address)).rejects.toThrow();
@@ -268,11 +268,11 @@ test("connects with a warning when there is no home directory or known_clusters 
   const homeless = client({ known: readKnownClusters(knownClustersFile({})) });
   await homeless.open(address);
   await homeless.open(address);
-  expect(homeless.news).toMatchObject([{ kind: "new_cluster", why: "there is no home directory" }]);
+  expect(homeless.notices).toMatchObject([{ kind: "new_cluster", why: "there is no home directory" }]);
   writeFileSync(join(folder, "file"), "");
   const stuck = client({ known: readKnownClusters(join(folder, "file", "known_clusters")) });
   await stuck.open(address);
-  expect(stuck.news).toMatchObject([{ kind: "new_cluster", why: "not readable (ENOTDIR)" }]);
+  expect(stuck.notices).toMatchObject([{ kind: "new_cluster", why: "not readable (ENOTDIR)" }]);
 });
 
 test("preserves other lines of known_clusters, and trusts no key for a host whose line is corrupted", async () => {
@@ -285,10 +285,10 @@ test("preserves other lines of known_clusters, and trusts no key for a host whos
     null,
   ]);
   const { address } = await serverWith(one);
-  const { open, news } = client({ known, hostOf: () => "node:2" });
+  const { open, notices: news } = client({ known, hostOf: () => "node:2" });
   await expect(open(address)).rejects.toThrow(one.id);
   expect(news).toMatchObject([{ kind: "other_cluster", expected: "known" }]);
-  known.keep("node:1", [two.id]);
+  known.save("node:1", [two.id]);
   expect(readFileSync(file, "utf8")).toBe(`# of the office\nnode:2 SHA256:x\nnode:1 ${two.id}\n`);
 });
 
@@ -347,7 +347,7 @@ describe("manually edited known_clusters", () => {
   test("accepts a key from any line of a host, and updates only the matching line", async () => {
     const { address } = await serverWith(two, one); // presents an unknown key unless SNI selects `one`
     const known = knownOf(`node:1 ${other.id}\nfar:1 ${other.id}\nnode:1 ${one.id}\n`);
-    const { dialler, open, news } = client({ known, hostOf: () => "node:1" });
+    const { dialler, open, notices: news } = client({ known, hostOf: () => "node:1" });
     await open(address);
     dialler.acceptsKeys?.(address, `${two.id} ${one.id}`);
     expect([news, knownText()]).toEqual([

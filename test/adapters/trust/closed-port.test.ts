@@ -80,7 +80,7 @@ test("a closed server responds to plaintext requests with 426 and reveals nothin
   const wrong = await sayPlain(port, "what is this\r\n\r\n");
   expect(wrong).toMatch(/^HTTP\/1\.1 400 /);
   expectNothingIn(wrong);
-  expect(port.notes).toEqual([]);
+  expect(port.events).toEqual([]);
 });
 
 test("a closed server serves plaintext health probes from its own machine", async () => {
@@ -128,40 +128,40 @@ test("a closed server accepts WebSocket connections from peers with its key, and
   const [port, peer, stranger] = [await open("closed"), await open("closed"), await open("closed", [two])];
   peer.links.dial(7 as ConnId, port.http.address);
   stranger.links.dial(8 as ConnId, port.http.address);
-  await until(() => peer.notes.length === 1 && stranger.notes.length === 1 && port.notes.length === 1);
-  expect(peer.notes).toEqual(["open 7 dialled cluster"]);
-  expect(port.notes).toEqual(["open 2 accepted cluster"]);
+  await until(() => peer.events.length === 1 && stranger.events.length === 1 && port.events.length === 1);
+  expect(peer.events).toEqual(["open 7 dialled cluster"]);
+  expect(port.events).toEqual(["open 2 accepted cluster"]);
   expect(port.proofs).toEqual([{ by: "cluster", key: one.id }]);
-  expect(stranger.notes).toEqual(["closed 8 refused"]);
+  expect(stranger.events).toEqual(["closed 8 refused"]);
   const refused = await sayTls(port, () => `${UPGRADE}\r\n`);
   expect(refused).toMatch(/^HTTP\/1\.1 401 /);
   expectNothingIn(refused);
-  expect(port.notes.length).toBe(1);
+  expect(port.events.length).toBe(1);
 });
 
 test("delivers large and small frames both ways over TLS, and reports the close", async () => {
   const [port, peer] = [await open("closed", [one], true), await open("closed")];
   peer.links.dial(7 as ConnId, port.http.address);
-  await until(() => peer.notes.length === 1);
+  await until(() => peer.events.length === 1);
   const sizes = [3, 40_000, 1, 5_000_000, 200];
   for (const size of sizes) peer.links.send(7 as ConnId, new Uint8Array(size));
-  await until(() => peer.notes.length === 1 + sizes.length);
-  expect(peer.notes.slice(1)).toEqual(sizes.map((size) => `frame 7 ${size}`));
+  await until(() => peer.events.length === 1 + sizes.length);
+  expect(peer.events.slice(1)).toEqual(sizes.map((size) => `frame 7 ${size}`));
   port.links.send(2 as ConnId, new Uint8Array(50_000_000)); // still unsent when the connection closes
   port.links.close(2 as ConnId);
-  await until(() => peer.notes.length === 2 + sizes.length);
-  expect(port.notes.at(-1)).toBe("closed 2 asked");
+  await until(() => peer.events.length === 2 + sizes.length);
+  expect(port.events.at(-1)).toBe("closed 2 asked");
 });
 
 test("a mixed server supports plaintext and TLS, and retries with TLS when a peer refuses plaintext", async () => {
   const [closed, mixed] = [await open("closed"), await open("mixed")];
   mixed.links.dial(7 as ConnId, closed.http.address);
-  await until(() => mixed.notes.length === 1 && closed.notes.length === 1);
-  expect([mixed.notes, closed.notes]).toEqual([["open 7 dialled cluster"], ["open 2 accepted cluster"]]);
+  await until(() => mixed.events.length === 1 && closed.events.length === 1);
+  expect([mixed.events, closed.events]).toEqual([["open 7 dialled cluster"], ["open 2 accepted cluster"]]);
   mixed.links.dial(9 as ConnId, mixed.http.address, true);
   mixed.links.dial(11 as ConnId, mixed.http.address, false);
-  await until(() => mixed.notes.length === 5);
-  expect(mixed.notes.slice(1).sort()).toEqual([
+  await until(() => mixed.events.length === 5);
+  expect(mixed.events.slice(1).sort()).toEqual([
     "open 11 dialled in plain",
     "open 2 accepted in plain",
     "open 4 accepted cluster",
@@ -309,8 +309,8 @@ test("reveals nothing to malformed or incomplete TLS handshakes, and keeps servi
   }
   const peer = await open("closed");
   peer.links.dial(7 as ConnId, port.http.address);
-  await until(() => peer.notes.length === 1);
-  expect(peer.notes).toEqual(["open 7 dialled cluster"]);
+  await until(() => peer.events.length === 1);
+  expect(peer.events).toEqual(["open 7 dialled cluster"]);
   await until(() => half.every(({ closed }) => closed)); // incomplete handshakes time out
 }, 20_000);
 

@@ -39,7 +39,7 @@ test.each([
 ])("returns no keys and one error for the invalid key file %j", (text, reason) => {
   const { keys, problems } = parseClusterKeys("cluster.key", Buffer.from(text));
   expect(keys).toEqual([]);
-  expect(problems.map(({ what, mend }) => `${what}: ${mend}`)).toEqual([expect.stringContaining(reason)]);
+  expect(problems.map(({ what, remedy: mend }) => `${what}: ${mend}`)).toEqual([expect.stringContaining(reason)]);
 });
 
 test("decrypts a datagram encrypted with any of the receiver's keys, and with no other key", () => {

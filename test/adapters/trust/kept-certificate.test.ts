@@ -30,7 +30,7 @@ afterEach(() => rmSync(db, { recursive: true, force: true }));
 
 /** Simulates a server start, and returns its certificate once that has been written to the database. */
 async function started(key = one): Promise<string> {
-  const { chain } = await keepCertificate(db, () => wall).of(key);
+  const { chain } = await keepCertificate(db, () => wall).certificateFor(key);
   await until(() => existsSync(file) && readFileSync(file, "utf8").trim() === chain.trim());
   return chain;
 }
@@ -60,9 +60,9 @@ test.each([
   ["the clock was set back", -3],
 ])("a running server generates exactly one new certificate when %s", async (_, days) => {
   const kept = keepCertificate(null, () => wall);
-  const first = await kept.of(one);
+  const first = await kept.certificateFor(one);
   wall += days * DAY_MS;
-  const [next, same] = await Promise.all([kept.of(one), kept.of(one)]);
+  const [next, same] = await Promise.all([kept.certificateFor(one), kept.certificateFor(one)]);
   expect(next.chain).not.toBe(first.chain);
   expect(same).toBe(next);
   const { validFrom, validTo } = new X509Certificate(next.chain);
@@ -75,7 +75,7 @@ test("replaces a corrupted certificate file, and tolerates a directory in its pl
   expect(await started()).not.toBe(first);
   rmSync(file);
   mkdirSync(file);
-  const { chain } = await keepCertificate(db, () => wall).of(one);
+  const { chain } = await keepCertificate(db, () => wall).certificateFor(one);
   expect(new X509Certificate(chain).checkPrivateKey(one.privateKey)).toBe(true);
   await until(() => existsSync(`${file}.new`)); // otherwise the write would race with the clean-up
 });

@@ -39,7 +39,7 @@ async function serverWith(key: ClusterKey) {
     ends.push(() => socket.destroy());
   });
   server.on("connection", (raw: Socket) => raw.once("close", () => (ended += 1)));
-  return { address: await listen(server), names, accepted, heard, ended: () => ended };
+  return { address: await listen(server), names, accepted, received: heard, ended: () => ended };
 }
 
 const dialler = (...keys: ClusterKey[]) =>
@@ -60,7 +60,7 @@ test("requests its first key through SNI, and proves possession of the key that 
 });
 
 test("rejects a peer with an unknown key, and sends it no proof", async () => {
-  const { address, heard, ended } = await serverWith(one);
+  const { address, received: heard, ended } = await serverWith(one);
   await expect(dialler(two).open(address, undefined)).rejects.toThrow(one.id);
   await until(() => ended() === 1);
   expect(heard).toEqual([]);

@@ -21,12 +21,12 @@ export type Wishes = {
   /** Days since the certificate was issued. */
   readonly age?: number;
   /** Reuses the key pair of this certificate, to produce a cross-signed one. */
-  readonly again?: Made;
+  readonly sameKeyAs?: Made;
 };
 
 export async function makeCertificate(
   name: string,
-  { issuer, days = 365, age = 1_000, again }: Wishes = {},
+  { issuer, days = 365, age = 1_000, sameKeyAs: again }: Wishes = {},
 ): Promise<Made> {
   const keys = again?.keys ?? (await webcrypto.subtle.generateKey(CURVE, true, ["sign", "verify"]));
   const certificate = await X509CertificateGenerator.create({

@@ -24,7 +24,7 @@ export type Port = {
   readonly pages: Pages;
   readonly keyring: Keyring;
   /** Log of connection events: opens, frames and closes. */
-  readonly notes: string[];
+  readonly events: string[];
   readonly proofs: Proof[];
   /** Returns the number of TLS sessions that this side has dialled. */
   sessions(): number;
@@ -85,7 +85,7 @@ export async function openPort(
     links,
     pages,
     keyring,
-    notes,
+    events: notes,
     proofs,
     sessions: () => sessions,
     async close() {

@@ -24,15 +24,15 @@ test("decrypts an encrypted datagram and reports its key, and passes a plaintext
   expect(Buffer.from(sealed).includes("packet")).toBe(false);
   expect(plain).toBe(PACKET);
   const seal = { key: one.id, run: expect.any(String), count: 1 };
-  expect(receiver.heard(here, sealed)).toEqual({ kind: "datagram", from: here, bytes: PACKET, seal });
-  expect(receiver.heard(here, plain)).toEqual({ kind: "datagram", from: here, bytes: PACKET });
+  expect(receiver.receive(here, sealed)).toEqual({ kind: "datagram", from: here, bytes: PACKET, seal });
+  expect(receiver.receive(here, plain)).toEqual({ kind: "datagram", from: here, bytes: PACKET });
 });
 
 test("reports undecryptable datagrams once per second and address, even in open mode", () => {
   const sender = open("closed", [one]);
   for (let count = 0; count < 100; count++) sender.send(here, PACKET, true);
   for (const receiver of [open("closed", [two]), open("open", [])]) {
-    const heard = [here, there].flatMap((from) => sender.sent.map((bytes) => receiver.heard(from, bytes)));
+    const heard = [here, there].flatMap((from) => sender.sent.map((bytes) => receiver.receive(from, bytes)));
     const unopened = [here, there].map((from) => ({ kind: "datagram_unopened", from }));
     expect(heard.filter((event) => event !== null)).toEqual(unopened);
   }

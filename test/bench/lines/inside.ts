@@ -42,7 +42,7 @@ async function measure(name: string, spread: (own: Spread) => Promise<Used | Cos
   const own = join(folder, name.replaceAll(" ", "-"));
   await settle(source);
   const [before, resent] = [lines.clientSent(), lines.clientResent()];
-  const used = await spread({ lines, source, folder: own, servers: SERVERS });
+  const used = await spread({ network: lines, source, directory: own, servers: SERVERS });
   const clientBytes = lines.clientSent() - before;
   const resentBytes = lines.clientResent() - resent;
   const synced = "durableSeconds" in used ? 0 : (await run(["sync", "-f", own])).seconds;

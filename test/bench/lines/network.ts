@@ -42,7 +42,7 @@ export function openLines(servers: number): Lines {
   ]);
   return {
     addressOf,
-    under: (where) => ["ip", "netns", "exec", nameOf(where === "client" ? 0 : where)],
+    commandPrefix: (where) => ["ip", "netns", "exec", nameOf(where === "client" ? 0 : where)],
     hub: addressOf(HUB),
     hasDelay: delays.every(Boolean),
     clientSent: () => receivedBy(portOf(0)),

@@ -15,7 +15,7 @@ const ALL_AT_ONCE = `source=$1; shift; pids=
 for to in "$@"; do rsync -a "$source/" "rsync://$to/files/" & pids="$pids $!"; done
 for pid in $pids; do wait "$pid" || exit 1; done`;
 
-export async function spreadByRsync({ lines, source, folder, servers }: Spread) {
+export async function spreadByRsync({ network: lines, source, directory: folder, servers }: Spread) {
   mkdirSync(folder);
   const log = openSync(join(folder, "log"), "a");
   const daemons = servers.map((server) => {
@@ -27,12 +27,12 @@ export async function spreadByRsync({ lines, source, folder, servers }: Spread) 
       `use chroot = no\nuid = 0\ngid = 0\n[files]\npath = ${own}\nread only = no\npid file = ${own}.pid\n`,
     );
     const daemon = ["rsync", "--daemon", "--no-detach", `--config=${config}`] as const;
-    return start(commandOf(lines.under(server), daemon), log, {});
+    return start(commandOf(lines.commandPrefix(server), daemon), log, {});
   });
   try {
     await pause(LISTEN_MS);
     const to = servers.map(lines.addressOf);
-    return await run(commandOf(lines.under(CLIENT), ["sh", "-c", ALL_AT_ONCE, "sh", source, ...to]));
+    return await run(commandOf(lines.commandPrefix(CLIENT), ["sh", "-c", ALL_AT_ONCE, "sh", source, ...to]));
   } finally {
     await Promise.all(daemons.map((each) => end(each)));
     closeSync(log);

@@ -8,11 +8,11 @@ const LOOK_MS = 5;
 const LONGEST_MS = 300_000;
 
 export type Spread = {
-  readonly lines: Lines;
+  readonly network: Lines;
   /** The directory of files to distribute. */
   readonly source: string;
   /** Destination directory for the copies. It does not exist yet. */
-  readonly folder: string;
+  readonly directory: string;
   readonly servers: readonly number[];
 };
 

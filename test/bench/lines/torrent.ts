@@ -17,14 +17,14 @@ const PEER_PORT = 6881;
 const MEET_MS = 3_000; // Time for the servers to discover each other before the client starts seeding.
 const ASK_SECONDS = 1;
 
-export async function spreadByTorrent({ lines, source, folder, servers }: Spread) {
+export async function spreadByTorrent({ network: lines, source, directory: folder, servers }: Spread) {
   mkdirSync(folder);
   const torrent = join(folder, "torrent");
   writeFileSync(torrent, torrentOf(source, `http://${lines.hub}:${TRACKER_PORT}/announce`));
   const tracker = await openTracker(lines.hub);
   const log = openSync(join(folder, "log"), "a");
   const startPeer = (where: number | "client", into: string, more: readonly string[]) =>
-    start(commandOf(lines.under(where), ["aria2c", ...OPTIONS, `--dir=${into}`, ...more, torrent]), log, {
+    start(commandOf(lines.commandPrefix(where), ["aria2c", ...OPTIONS, `--dir=${into}`, ...more, torrent]), log, {
       HOME: folder,
     });
   const ends = servers.map((server) => join(folder, `complete-${server}`));

@@ -25,8 +25,8 @@ const TITLES = {
 export const besideRows: Group = {
   rows: TITLES,
   measure: async (place) => [
-    ...(place.wants("beside") ? [await beside(place)] : []),
-    ...(place.wants("turns") ? [await destinations(place)] : []),
+    ...(place.isSelected("beside") ? [await beside(place)] : []),
+    ...(place.isSelected("turns") ? [await destinations(place)] : []),
   ],
 };
 
@@ -36,7 +36,7 @@ async function beside(place: Place): Promise<Row> {
   const clusters: Cluster[] = [];
   try {
     for (const images of IMAGES) {
-      const cluster = await Cluster.open(join(place.folder, `images-${images}`), SERVERS);
+      const cluster = await Cluster.open(join(place.directory, `images-${images}`), SERVERS);
       clusters.push(cluster);
       await plantImages(cluster, images / place.scale);
       await cluster.replaceEach(makeTinySources(cluster.path("warm"), UPLOADS));
@@ -51,7 +51,7 @@ async function beside(place: Place): Promise<Row> {
     for (const cluster of clusters) await cluster.close();
   }
   const [few = "", many = ""] = names;
-  const values = costs.pairs(many, few, (a, b) => serverSeconds(a) / serverSeconds(b));
+  const values = costs.compareByRound(many, few, (a, b) => serverSeconds(a) / serverSeconds(b));
   const what = "processor time of a server / that beside 1000 images";
   return { id: "beside", title: TITLES.beside, costs, checks: [{ what, unit: "x", most: 2.5, values }] };
 }
@@ -80,7 +80,7 @@ async function plantImages(cluster: Cluster, count: number): Promise<void> {
     for (const server of servers) mkdirSync(cluster.imageOf(server, name));
   }
   await Promise.all(servers.map((server) => cluster.start(server)));
-  for (const server of servers) await cluster.hasImages(server, count + 1);
+  for (const server of servers) await cluster.waitForImages(server, count + 1);
 }
 
 async function destinations(place: Place): Promise<Row> {
@@ -88,7 +88,7 @@ async function destinations(place: Place): Promise<Row> {
   const names = DESTINATIONS.map((count) => `ciruela sync, ${count} destinations`);
   for (const round of place.rounds())
     for (const [at, count] of DESTINATIONS.entries()) {
-      const cluster = await Cluster.open(join(place.folder, `destinations-${round}-${count}`), SERVERS);
+      const cluster = await Cluster.open(join(place.directory, `destinations-${round}-${count}`), SERVERS);
       try {
         const sources = makeTinySources(cluster.path("source"), Math.ceil(count / place.scale));
         costs.add(names[at] ?? "", await cluster.replaceAll(sources));
@@ -102,7 +102,7 @@ async function destinations(place: Place): Promise<Row> {
       }
     }
   const [few = "", many = ""] = names;
-  const values = costs.pairs(many, few, (a, b) => allProcessorSeconds(a) / allProcessorSeconds(b));
+  const values = costs.compareByRound(many, few, (a, b) => allProcessorSeconds(a) / allProcessorSeconds(b));
   const what = "all arrive; processor time / that of 50 destinations";
   return { id: "turns", title: TITLES.turns, costs, checks: [{ what, unit: "x", most: 11, values }] };
 }

@@ -22,15 +22,15 @@ export const closedRows: Group = { rows: ROWS, measure };
 
 async function measure(place: Place): Promise<readonly Row[]> {
   const rows: Row[] = [];
-  if (place.wants("closed-large")) {
-    const source = makeLargeFile(join(place.folder, "large"), Math.ceil(LARGE_BYTES / place.scale));
+  if (place.isSelected("closed-large")) {
+    const source = makeLargeFile(join(place.directory, "large"), Math.ceil(LARGE_BYTES / place.scale));
     rows.push(await uploads("closed-large", source, place));
   }
-  if (place.wants("closed-small")) {
-    const source = makeSmallFiles(join(place.folder, "small"), SMALL_FILES / place.scale);
+  if (place.isSelected("closed-small")) {
+    const source = makeSmallFiles(join(place.directory, "small"), SMALL_FILES / place.scale);
     rows.push(await uploads("closed-small", source, place));
   }
-  if (place.wants("closed-idle")) rows.push(await rest(place));
+  if (place.isSelected("closed-idle")) rows.push(await rest(place));
   return rows;
 }
 
@@ -42,7 +42,7 @@ async function uploads(
   const costs = new Costs();
   for (const round of place.rounds())
     for (const tool of inTurns(round)) {
-      const folder = join(place.folder, `${id}-${round}-${tool === CLOSED ? "closed" : "open"}`);
+      const folder = join(place.directory, `${id}-${round}-${tool === CLOSED ? "closed" : "open"}`);
       const cluster = await Cluster.open(folder, 1, { isClosed: tool === CLOSED });
       try {
         await settle(source);
@@ -52,7 +52,7 @@ async function uploads(
         await cluster.close();
       }
     }
-  const values = costs.pairs(CLOSED, OPEN, (a, b) => allProcessorSeconds(a) / allProcessorSeconds(b));
+  const values = costs.compareByRound(CLOSED, OPEN, (a, b) => allProcessorSeconds(a) / allProcessorSeconds(b));
   return {
     id,
     title: ROWS[id],
@@ -78,7 +78,7 @@ async function rest(place: Place): Promise<Row> {
   const clusters: Cluster[] = [];
   try {
     for (const isClosed of [false, true])
-      clusters.push(await Cluster.open(join(place.folder, `idle-${isClosed}`), RESTING, { isClosed }));
+      clusters.push(await Cluster.open(join(place.directory, `idle-${isClosed}`), RESTING, { isClosed }));
     for (const _ of place.rounds()) {
       const before = clusters.map((each) => each.processorSeconds());
       await pause(REST_MS / place.scale);

@@ -22,11 +22,11 @@ export const copyRows: Group = { rows: ROWS, measure };
  */
 async function measure(place: Place): Promise<readonly Row[]> {
   const files = FILES / place.scale;
-  const source = makeSmallFiles(join(place.folder, "source"), files);
+  const source = makeSmallFiles(join(place.directory, "source"), files);
   const first = new Costs();
   const changed = new Costs();
   for (const round of place.rounds()) {
-    const own = join(place.folder, `round-${round}`);
+    const own = join(place.directory, `round-${round}`);
     const targetOf = (tool: string): string => join(own, tool.replaceAll(" ", ""));
     const check = async (target: string): Promise<void> => {
       if (round === 0) await expectSame(source, target);
@@ -40,7 +40,7 @@ async function measure(place: Place): Promise<readonly Row[]> {
       await settle(source);
       first.add(OURS, await cluster.replace(source, "current"));
       await check(cluster.imageOf(1, "current"));
-      if (!place.wants("changed")) continue;
+      if (!place.isSelected("changed")) continue;
       changeSmallFiles(source, files, round + 1);
       if (isInstalled(RSYNC)) {
         const linking = linkingTool(targetOf(RSYNC.name));
@@ -70,19 +70,19 @@ function firstRow(costs: Costs): Row {
         what: `processor time / \`${name}\``,
         unit: "x",
         most: 2.5,
-        values: costs.pairs(OURS, name, (a, b) => allProcessorSeconds(a) / b.processorSeconds),
+        values: costs.compareByRound(OURS, name, (a, b) => allProcessorSeconds(a) / b.processorSeconds),
       },
       {
         what: `time / (\`${name}\` + \`sync -f\`)`,
         unit: "x",
         most: 2,
-        values: costs.pairs(OURS, name, (a, b) => a.seconds / b.durableSeconds),
+        values: costs.compareByRound(OURS, name, (a, b) => a.seconds / b.durableSeconds),
       },
       {
         what: `time / \`${RSYNC_FSYNC.name}\``,
         unit: "x",
         most: 1,
-        values: costs.pairs(OURS, RSYNC_FSYNC.name, (a, b) => a.seconds / b.seconds),
+        values: costs.compareByRound(OURS, RSYNC_FSYNC.name, (a, b) => a.seconds / b.seconds),
       },
       memoryCheck(costs),
     ],
@@ -100,13 +100,13 @@ function changedRow(costs: Costs): Row {
         what: `processor time / \`${name}\``,
         unit: "x",
         most: 2,
-        values: costs.pairs(OURS, name, (a, b) => allProcessorSeconds(a) / b.processorSeconds),
+        values: costs.compareByRound(OURS, name, (a, b) => allProcessorSeconds(a) / b.processorSeconds),
       },
       {
         what: `time / \`${name}\``,
         unit: "x",
         most: 2,
-        values: costs.pairs(OURS, name, (a, b) => a.seconds / b.seconds),
+        values: costs.compareByRound(OURS, name, (a, b) => a.seconds / b.seconds),
       },
       memoryCheck(costs),
     ],

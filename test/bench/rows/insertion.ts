@@ -33,11 +33,11 @@ async function measure(place: Place): Promise<readonly Row[]> {
   const costs = new Costs();
   const moved = new Map<string, number[]>([OURS, RSYNC, CASYNC].map((tool) => [tool, []]));
   const bytes = Math.ceil(BYTES / place.scale);
-  const before = makeLargeFile(join(place.folder, "before"), bytes);
-  const after = withInsertion(before, join(place.folder, "after"), bytes);
+  const before = makeLargeFile(join(place.directory, "before"), bytes);
+  const after = withInsertion(before, join(place.directory, "after"), bytes);
   const count = (tool: string, sent: number): void => void moved.get(tool)?.push((sent / bytes) * 100);
   for (const round of place.rounds()) {
-    const own = join(place.folder, `round-${round}`);
+    const own = join(place.directory, `round-${round}`);
     const copy = join(own, "copy");
     mkdirSync(own);
     if (isInstalled({ program: "rsync" })) {

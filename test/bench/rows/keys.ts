@@ -28,7 +28,7 @@ async function measure(place: Place): Promise<readonly Row[]> {
   const images = Math.ceil(IMAGES / place.scale);
   try {
     for (const keys of KEYS) {
-      const cluster = await Cluster.open(join(place.folder, `keys-${keys}`), 1);
+      const cluster = await Cluster.open(join(place.directory, `keys-${keys}`), 1);
       clusters.set(keys, cluster);
       await cluster.stop(1);
       await startWith(cluster, 1, keys);
@@ -37,7 +37,7 @@ async function measure(place: Place): Promise<readonly Row[]> {
     for (const round of place.rounds()) {
       for (const [keys, cluster] of clusters) {
         const seconds =
-          (await startWith(cluster, 2, keys)) + (await cluster.hasImages(2, images + round * UPLOADS));
+          (await startWith(cluster, 2, keys)) + (await cluster.waitForImages(2, images + round * UPLOADS));
         costs.add(
           nameOf(WORKS[2], keys),
           costOfServers(cluster, seconds, processorSecondsOf(cluster.pidOf(2))),
@@ -63,7 +63,7 @@ async function measure(place: Place): Promise<readonly Row[]> {
       what: `processor time of a server / that with 10 keys: ${work}`,
       unit: "x",
       most: 1.5,
-      values: costs.pairs(
+      values: costs.compareByRound(
         nameOf(work, KEYS[1]),
         nameOf(work, KEYS[0]),
         (a, b) => serverSeconds(a) / serverSeconds(b),

@@ -15,9 +15,9 @@ export const largeRow: Group = { rows: { large: TITLE }, measure };
 
 async function measure(place: Place): Promise<readonly Row[]> {
   const costs = new Costs();
-  const source = makeLargeFile(join(place.folder, "source"), Math.ceil(BYTES / place.scale));
+  const source = makeLargeFile(join(place.directory, "source"), Math.ceil(BYTES / place.scale));
   for (const round of place.rounds()) {
-    const own = join(place.folder, `round-${round}`);
+    const own = join(place.directory, `round-${round}`);
     if (isInstalled({ program: "b2sum" })) {
       await settle(source);
       costs.add(B2SUM, costOf(await run(["b2sum", "-l", "256", join(source, "large")])));
@@ -47,19 +47,19 @@ async function measure(place: Place): Promise<readonly Row[]> {
           what: `processor time of the client / \`${B2SUM}\``,
           unit: "x",
           most: 3,
-          values: costs.pairs(OURS, B2SUM, (a, b) => a.processorSeconds / b.processorSeconds),
+          values: costs.compareByRound(OURS, B2SUM, (a, b) => a.processorSeconds / b.processorSeconds),
         },
         {
           what: `processor time of the server / \`${B2SUM}\``,
           unit: "x",
           most: 3,
-          values: costs.pairs(OURS, B2SUM, (a, b) => (a.servers?.processorSeconds ?? 0) / b.processorSeconds),
+          values: costs.compareByRound(OURS, B2SUM, (a, b) => (a.servers?.processorSeconds ?? 0) / b.processorSeconds),
         },
         {
           what: `time / (\`${CP.name}\` + \`sync -f\`)`,
           unit: "x",
           most: 4,
-          values: costs.pairs(OURS, CP.name, (a, b) => a.seconds / b.durableSeconds),
+          values: costs.compareByRound(OURS, CP.name, (a, b) => a.seconds / b.durableSeconds),
         },
         memoryCheck(costs),
       ],

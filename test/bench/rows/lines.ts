@@ -26,7 +26,7 @@ async function measure(place: Place): Promise<readonly Row[]> {
   const lacking = NEEDED.filter((program) => !has(program));
   if (lacking.length > 0)
     throw new Error(`needs ${lacking.join(", ")}: install Debian's iproute2 and util-linux`);
-  const source = join(place.folder, "files");
+  const source = join(place.directory, "files");
   mkdirSync(source);
   const bytes = FILE_BYTES / place.scale;
   for (let at = 0; at < FILES; at++) writeFileSync(join(source, `f${at}`), randomBytes(bytes, at));
@@ -39,8 +39,8 @@ async function measure(place: Place): Promise<readonly Row[]> {
   for (const round of place.rounds()) {
     const { hasDelay, tools, urgentSeconds } = await measureInside(
       source,
-      join(place.folder, `round-${round}`),
-      place.before,
+      join(place.directory, `round-${round}`),
+      place.baselineCheckout,
     );
     for (const [tool, seconds] of Object.entries(urgentSeconds))
       urgent.set(tool, [...(urgent.get(tool) ?? []), seconds]);

@@ -14,11 +14,11 @@ async function measure(place: Place): Promise<readonly Row[]> {
   const costs = new Costs();
   const sizes = [FEW, MANY].map((files) => ({
     name: `ciruela sync, ${files} files`,
-    source: makeSmallFiles(join(place.folder, `source-${files}`), files / place.scale),
+    source: makeSmallFiles(join(place.directory, `source-${files}`), files / place.scale),
   }));
   for (const round of place.rounds())
     for (const { name, source } of sizes) {
-      const cluster = await Cluster.open(join(place.folder, `round-${round}`, name.replaceAll(" ", "-")), 1);
+      const cluster = await Cluster.open(join(place.directory, `round-${round}`, name.replaceAll(" ", "-")), 1);
       try {
         await settle(source);
         costs.add(name, await cluster.replace(source, "current"));
@@ -38,13 +38,13 @@ async function measure(place: Place): Promise<readonly Row[]> {
           what: "processor time / that of 20000 files",
           unit: "x",
           most: 11,
-          values: costs.pairs(many, few, (a, b) => allProcessorSeconds(a) / allProcessorSeconds(b)),
+          values: costs.compareByRound(many, few, (a, b) => allProcessorSeconds(a) / allProcessorSeconds(b)),
         },
         {
           what: "time / that of 20000 files",
           unit: "x",
           most: 11,
-          values: costs.pairs(many, few, (a, b) => a.seconds / b.seconds),
+          values: costs.compareByRound(many, few, (a, b) => a.seconds / b.seconds),
         },
         memoryCheck(costs, [few, many]),
       ],

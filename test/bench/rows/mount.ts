@@ -33,12 +33,12 @@ export const mountRows: Group = { rows: ROWS, measure };
 
 async function measure(place: Place): Promise<readonly Row[]> {
   const rows: Row[] = [];
-  if (place.wants("mount-large")) {
-    const source = makeLargeFile(join(place.folder, "large"), Math.ceil(LARGE_BYTES / place.scale));
+  if (place.isSelected("mount-large")) {
+    const source = makeLargeFile(join(place.directory, "large"), Math.ceil(LARGE_BYTES / place.scale));
     rows.push(await readings("mount-large", source, place));
   }
-  if (place.wants("mount-small")) {
-    const source = makeSmallFiles(join(place.folder, "small"), FILES / place.scale);
+  if (place.isSelected("mount-small")) {
+    const source = makeSmallFiles(join(place.directory, "small"), FILES / place.scale);
     rows.push(await readings("mount-small", source, place));
   }
   return rows;
@@ -47,7 +47,7 @@ async function measure(place: Place): Promise<readonly Row[]> {
 async function readings(id: keyof typeof ROWS, source: string, place: Place): Promise<Row> {
   const costs = new Costs();
   for (const round of place.rounds()) {
-    const own = join(place.folder, `${id}-${round}`);
+    const own = join(place.directory, `${id}-${round}`);
     const cluster = await Cluster.open(join(own, "cluster"), 1);
     try {
       await settle(source);
@@ -72,7 +72,7 @@ async function readings(id: keyof typeof ROWS, source: string, place: Place): Pr
     what,
     unit: "x" as const,
     most,
-    values: costs.pairs(tool, peer, (a, b) => a.seconds / b.seconds),
+    values: costs.compareByRound(tool, peer, (a, b) => a.seconds / b.seconds),
   });
   return {
     id,

@@ -17,14 +17,14 @@ const COUNTS = [
 export const serversRows: Group = { rows: ROWS, measure };
 
 async function measure(place: Place): Promise<readonly Row[]> {
-  const source = makeSmallFiles(join(place.folder, "source"), FILES / place.scale);
-  const rows = COUNTS.filter(([id]) => place.wants(id)).map(([id, count]) => ({
+  const source = makeSmallFiles(join(place.directory, "source"), FILES / place.scale);
+  const rows = COUNTS.filter(([id]) => place.isSelected(id)).map(([id, count]) => ({
     id,
     count,
     costs: new Costs(),
   }));
   for (const round of place.rounds()) {
-    const own = join(place.folder, `round-${round}`);
+    const own = join(place.directory, `round-${round}`);
     const one = await upload(source, join(own, "1"), 1, round === 0);
     for (const { count, costs } of rows) {
       costs.add(nameOf(1), one);
@@ -40,7 +40,7 @@ async function measure(place: Place): Promise<readonly Row[]> {
         what: `processor time / (client + ${count} x server, of an upload to one)`,
         unit: "x",
         most: 1.3,
-        values: costs.pairs(
+        values: costs.compareByRound(
           nameOf(count),
           nameOf(1),
           (all, one) =>

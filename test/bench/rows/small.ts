@@ -30,10 +30,10 @@ export const smallRows: Group = { rows: ROWS, measure };
 async function measure(place: Place): Promise<readonly Row[]> {
   const small = new Costs();
   const put = new Costs();
-  const source = join(place.folder, "source");
-  const file = join(place.folder, "file");
+  const source = join(place.directory, "source");
+  const file = join(place.directory, "file");
   mkdirSync(source);
-  const cluster = await Cluster.open(join(place.folder, "cluster"), SERVERS);
+  const cluster = await Cluster.open(join(place.directory, "cluster"), SERVERS);
   const upload = async (version: number): ReturnType<Cluster["replace"]> => {
     for (let at = 0; at < FILES; at++)
       writeFileSync(join(source, `f${at}`), randomBytes(FILE_BYTES, version * FILES + at));
@@ -80,7 +80,7 @@ function rowOf(id: keyof typeof ROWS, costs: Costs, tool: string): Row {
         what: `time above an empty \`${EMPTY}\``,
         unit: "s",
         most: 0.3,
-        values: costs.pairs(tool, EMPTY, (a, b) => a.seconds - b.seconds),
+        values: costs.compareByRound(tool, EMPTY, (a, b) => a.seconds - b.seconds),
       },
       memoryCheck(costs, [tool]),
     ],

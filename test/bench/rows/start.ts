@@ -12,12 +12,12 @@ export const startRows: Group = { rows: ROWS, measure };
 async function measure(place: Place): Promise<readonly Row[]> {
   const seconds: number[] = [];
   const memory: number[] = [];
-  const cluster = await Cluster.open(join(place.folder, "cluster"), 1);
+  const cluster = await Cluster.open(join(place.directory, "cluster"), 1);
   try {
     for (const _ of place.rounds()) {
       await cluster.stop(1, "SIGKILL");
       seconds.push(await cluster.start(1));
-      if (!place.wants("idle")) continue;
+      if (!place.isSelected("idle")) continue;
       await pause(REST_MS);
       memory.push(cluster.memoryMiBOf(1, "VmRSS"));
     }

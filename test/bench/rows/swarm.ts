@@ -72,7 +72,7 @@ class Rounds {
   }
 
   /** Returns the CPU times of every checkout, multiplied by `factor`, as measurements without a target. */
-  figures(unit: "ms" | "s", per: string, factor: number): readonly Check[] {
+  measurements(unit: "ms" | "s", per: string, factor: number): readonly Check[] {
     return this.costs.tools.flatMap((tool) =>
       PARTS.map(([part, name]) => {
         const values = this.of(tool, part).map((seconds) => seconds * factor);
@@ -82,7 +82,7 @@ class Rounds {
   }
 
   /** Compares this checkout with the `--before` checkout. Returns no checks if that option was not given. */
-  besideBefore(part: keyof Spent, name: string, most: number | null): readonly Check[] {
+  compareWithBaseline(part: keyof Spent, name: string, most: number | null): readonly Check[] {
     const values = ratios(this.of(OWN, part), this.of(BEFORE, part));
     return values.length === 0 ? [] : [{ what: `${name} / ${BEFORE}`, unit: "x", most, values }];
   }
@@ -94,15 +94,15 @@ function ratios(own: readonly number[], others: readonly number[]): readonly num
 
 async function measure(place: Place): Promise<readonly Row[]> {
   const bytes = Math.ceil(((place.megabytes ?? SWARM_MEGABYTES) * 1e6) / place.scale);
-  const [hasSecond, hasGet] = [place.wants("swarm-second"), place.wants("swarm-get")];
-  const swarms = SWARMS.filter(({ id }) => place.wants(id) || (id === "swarm-3" && hasSecond)).map(
+  const [hasSecond, hasGet] = [place.isSelected("swarm-second"), place.isSelected("swarm-get")];
+  const swarms = SWARMS.filter(({ id }) => place.isSelected(id) || (id === "swarm-3" && hasSecond)).map(
     (swarm) => ({
       ...swarm,
       rounds: new Rounds(),
     }),
   );
   const [second, get] = [new Rounds(), new Rounds()];
-  const sourceOf = (name: string): string => join(place.folder, name);
+  const sourceOf = (name: string): string => join(place.directory, name);
   if (swarms.length > 0) makeLargeFile(sourceOf("first"), bytes);
   if (hasSecond) makeLargeFile(sourceOf("second"), bytes, 1);
   if (hasGet) makeSmallFiles(sourceOf("small"), FILES / place.scale);
@@ -118,13 +118,13 @@ async function measure(place: Place): Promise<readonly Row[]> {
     servers: number,
     work: (tool: string, cluster: Cluster) => Promise<void>,
   ): Promise<void> {
-    for (const checkout of place.before === null ? [null] : [null, place.before]) {
-      const cluster = await Cluster.open(join(place.folder, "cluster"), servers, { checkout });
+    for (const checkout of place.baselineCheckout === null ? [null] : [null, place.baselineCheckout]) {
+      const cluster = await Cluster.open(join(place.directory, "cluster"), servers, { checkout });
       try {
         await work(checkout === null ? OWN : BEFORE, cluster);
       } finally {
         await cluster.close();
-        rmSync(join(place.folder, "cluster"), { recursive: true });
+        rmSync(join(place.directory, "cluster"), { recursive: true });
       }
     }
   }
@@ -144,7 +144,7 @@ async function measure(place: Place): Promise<readonly Row[]> {
   }
 
   const perMegabyte = (rounds: Rounds) =>
-    rounds.figures("ms", `, for each of ${bytes / 1e6} MB`, 1e9 / bytes);
+    rounds.measurements("ms", `, for each of ${bytes / 1e6} MB`, 1e9 / bytes);
   const rowOf = (id: Id, { costs }: Rounds, checks: readonly Check[]): Row => ({
     id,
     title: ROWS[id],
@@ -155,8 +155,8 @@ async function measure(place: Place): Promise<readonly Row[]> {
   return [
     ...swarms.map(({ id, most, mainMost, rounds }) =>
       rowOf(id, rounds, [
-        ...rounds.besideBefore("server", "a server", most),
-        ...rounds.besideBefore("main", "its main thread", mainMost),
+        ...rounds.compareWithBaseline("server", "a server", most),
+        ...rounds.compareWithBaseline("main", "its main thread", mainMost),
         ...perMegabyte(rounds),
       ]),
     ),
@@ -169,6 +169,6 @@ async function measure(place: Place): Promise<readonly Row[]> {
       },
       ...perMegabyte(second),
     ]),
-    rowOf("swarm-get", get, [...get.besideBefore("server", "the server", 0.5), ...get.figures("s", "", 1)]),
+    rowOf("swarm-get", get, [...get.compareWithBaseline("server", "the server", 0.5), ...get.measurements("s", "", 1)]),
   ];
 }

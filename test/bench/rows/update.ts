@@ -46,7 +46,7 @@ async function measure(place: Place): Promise<readonly Row[]> {
   const files = place.files ?? Math.ceil(UPDATE_FILES / place.scale);
   const rows: Row[] = [];
   async function on(name: string, count: number, kept: number, work: (site: Site) => Promise<void>) {
-    const site = await openSite(join(place.folder, name), count, kept);
+    const site = await openSite(join(place.directory, name), count, kept);
     try {
       for (let version = 1; version < (kept === 0 ? 2 : kept + 2); version++) await site.update("one");
       await work(site);
@@ -54,7 +54,7 @@ async function measure(place: Place): Promise<readonly Row[]> {
       await site.close();
     }
   }
-  const wants = (...ids: readonly Id[]): boolean => ids.some((id) => place.wants(id));
+  const wants = (...ids: readonly Id[]): boolean => ids.some((id) => place.isSelected(id));
   if (wants("update-one", "update-spread", "update-put", "growth"))
     await on("plain", files, 0, async (site) => {
       if (wants("update-one", "growth")) rows.push(await compared(place, site, "update-one", "one"));
@@ -92,7 +92,7 @@ async function compared(place: Place, site: Site, id: Id, change: Change): Promi
     what: `processor time / \`${peer}\``,
     unit: "x",
     most,
-    values: costs.pairs(OURS, peer, (ours, theirs) => allProcessorSeconds(ours) / theirs.processorSeconds),
+    values: costs.compareByRound(OURS, peer, (ours, theirs) => allProcessorSeconds(ours) / theirs.processorSeconds),
   });
   const onWire: Check = { what: "bytes on the wire", unit: "kB", most: null, values: wire };
   const checks: readonly Check[] =
@@ -134,7 +134,7 @@ async function growthRow(place: Place, site: Site, fewer: readonly Cost[]): Prom
   const FEWER = `${OURS}, a quarter of the files`;
   for (const cost of fewer) costs.add(FEWER, cost);
   for (const _ of place.rounds()) costs.add(OURS, (await site.update("one")).cost);
-  const values = costs.pairs(OURS, FEWER, (a, b) => allProcessorSeconds(a) / allProcessorSeconds(b));
+  const values = costs.compareByRound(OURS, FEWER, (a, b) => allProcessorSeconds(a) / allProcessorSeconds(b));
   const checks: readonly Check[] = [
     { what: "processor time / that of a quarter", unit: "x", most: 4.5, values },
   ];
@@ -162,7 +162,7 @@ async function openSite(folder: string, files: number, kept: number) {
   const cluster = await Cluster.open(join(folder, "cluster"), 1, {
     options: ["--keep-replaced", "2s"],
     settings: kept === 0 ? "" : `keep-versions: ${kept}\n`,
-    restMs: APART_MS,
+    settleMs: APART_MS,
   });
   const relay = await openRelay(RELAY, cluster.port, cluster.addressOf(1));
   const changeOne = (): string => write((++version * 7919) % files);

@@ -156,9 +156,9 @@ test("gossips one packet's worth of watched paths per round, and rotates through
       rig.request(conn, at, { type: "AppendDir", ...upload, ...(at === 0 ? { signatures } : {}) });
     }
   }
-  expect(rig.node.watch.paths.size).toBeGreaterThan(8_000);
+  expect(rig.node.receipts.paths.size).toBeGreaterThan(8_000);
   rig.wait(1_000);
-  const { paths } = rig.node.watch;
+  const { paths } = rig.node.receipts;
   const looks = looksAt(paths);
   const [first, second] = [sentPackets(rig.wait(1_000)), sentPackets(rig.wait(1_000))];
   expect(first.length).toBeGreaterThan(0);
@@ -237,7 +237,7 @@ test("limits the total number of paths and images that unlisted hosts watch, but
   rig.start();
   const signatures: readonly Uint8Array[] = [];
   let conn = 0;
-  for (; rig.node.watch.paths.size < 8_192; conn++) {
+  for (; rig.node.receipts.paths.size < 8_192; conn++) {
     rig.open(conn);
     for (let at = 0; at < DEFAULT_LIMITS.watchesPerConnMax; at++) {
       const path = pathOf(`x${conn}-${at}`);
@@ -274,7 +274,7 @@ test("keeps no state for frames that arrive on a closed connection", () => {
   const rig = createRig();
   rig.start();
   rig.frame(4, { kind: "notification", notification: { type: "PublishImage", image: imageOf(1) } });
-  expect(rig.node.watch.byConn.size).toBe(0);
+  expect(rig.node.receipts.byConn.size).toBe(0);
 });
 
 test("immediately rejects requests beyond the per-connection limit", () => {
@@ -328,9 +328,9 @@ test("drops the digest of a base directory that becomes empty again", () => {
     rig.request(2, id, { type: "ReplaceDir", oldImage: null, path, image, timestamp: WALL, signatures });
     rig.verify();
     rig.done("put_promise");
-    expect(rig.node.reconcile.digests.size).toBe(1);
+    expect(rig.node.antiEntropy.digests.size).toBe(1);
     rig.done("load_index", { kind: "index", index: indexOf(image, 1) });
     rig.disk("prepare_stage", { ok: false, code: "index_conflict", detail: "" });
-    expect(rig.node.reconcile.digests.size).toBe(0);
+    expect(rig.node.antiEntropy.digests.size).toBe(0);
   }
 });

@@ -57,13 +57,13 @@ test("lists a pending upload, and then commits, aborts or removes it without lea
   expect({ ...catalog, revision: 0, dirty: [...catalog.dirty] }).toEqual({
     bases: new Map(),
     dirty: ["/k"],
-    receded: new Set(["/k"]),
+    regressed: new Set(["/k"]),
     revision: 0,
     images: 0,
     committed: 0,
-    promises: 0,
-    rare: new Map(),
-    uses: new Map(),
+    pendingUploads: 0,
+    sparse: new Map(),
+    refCounts: new Map(),
   });
 });
 
@@ -127,7 +127,7 @@ function twinListing(entries: ReadonlyMap<string, Entry>, base: string) {
     .filter(([each]) => parentOf(each as VPath) === base)
     .map(
       ([each, entry]) =>
-        [nameOf(each as VPath), stateOf(entry.promised ?? (entry.committed as Version))] as const,
+        [nameOf(each as VPath), stateOf(entry.pending ?? (entry.committed as Version))] as const,
     )
     .toSorted((a, b) => compareBytes(utf8Encode(a[0]), utf8Encode(b[0])));
 }
@@ -159,14 +159,14 @@ test("keeps listings, counts, revisions and dirty flags consistent after any seq
           after = { ...entry, committed: version(n, "aa") };
         } else if (what === "promised") {
           putPromise(catalog, at, promised(n, "bb", `s${n}`));
-          after = { ...entry, promised: promised(n, "bb", `s${n}`) };
+          after = { ...entry, pending: promised(n, "bb", `s${n}`) };
         } else if (what === "commit") {
           changed = commitPromise(catalog, at, `s${n}`);
-          if (entry.promised?.stage === `s${n}`) after = { ...NOTHING, committed: version(n, "bb") };
+          if (entry.pending?.stage === `s${n}`) after = { ...NOTHING, committed: version(n, "bb") };
           if (changed) commits += 1;
         } else if (what === "abort") {
           changed = abortPromise(catalog, at, `s${n}`);
-          if (entry.promised?.stage === `s${n}`) after = { ...entry, promised: null };
+          if (entry.pending?.stage === `s${n}`) after = { ...entry, pending: null };
         } else {
           changed = removeCommitted(catalog, at, version(n, "aa"));
           const is = entry.committed;
@@ -177,7 +177,7 @@ test("keeps listings, counts, revisions and dirty flags consistent after any seq
           expect(catalog).toEqual(before);
           continue;
         }
-        if (after.committed === null && after.promised === null) twin.delete(where);
+        if (after.committed === null && after.pending === null) twin.delete(where);
         else twin.set(where, after);
         const base = parentOf(at) as VPath;
         expect(takeDirty(catalog)).toEqual([base]);
@@ -195,7 +195,7 @@ test("keeps listings, counts, revisions and dirty flags consistent after any seq
       }
       expect(catalog.images).toBe(twin.size);
       expect(catalog.committed).toBe([...twin.values()].filter((entry) => entry.committed !== null).length);
-      expect(catalog.promises).toBe([...twin.values()].filter((entry) => entry.promised !== null).length);
+      expect(catalog.pendingUploads).toBe([...twin.values()].filter((entry) => entry.pending !== null).length);
       expect(new Set(basesOf(catalog))).toEqual(
         new Set([...twin.keys()].map((each) => parentOf(each as VPath))),
       );

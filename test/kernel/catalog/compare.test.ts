@@ -24,9 +24,9 @@ const never = () => false;
 const OPEN: CompareRules = () => ({
   appendOnly: false,
   latest: LATEST,
-  rare,
-  isListed: never,
-  isAlone: never,
+  sparse: rare,
+  isOnKeepList: never,
+  hasNoSource: never,
 });
 const APPEND: CompareRules = (name) => ({ ...OPEN(name), appendOnly: true });
 const version = (timestamp: number, image: string, ...seeds: number[]): Version => ({
@@ -65,13 +65,13 @@ test.each([
     "both versions are identical",
     committed(version(1, "aa")),
     version(1, "aa"),
-    { kind: "keep", learn: [], conflict: false },
+    { kind: "keep", newSignatures: [], conflict: false },
   ],
   [
     "the peer has a newer signature for the same image",
     committed(version(1, "aa")),
     version(2, "aa"),
-    { kind: "keep", learn: version(2, "aa").signatures },
+    { kind: "keep", newSignatures: version(2, "aa").signatures },
   ],
   ["the local image has a newer signature", committed(version(2, "aa")), version(1, "aa"), { kind: "yield" }],
   [
@@ -94,7 +94,7 @@ test.each([
   ],
   [
     "the peer re-signed the committed image while another is downloading",
-    { ...NOTHING, committed: version(1, "aa"), promised: promiseOf(version(2, "bb")) },
+    { ...NOTHING, committed: version(1, "aa"), pending: promiseOf(version(2, "bb")) },
     version(3, "aa"),
     { kind: "take", present: true },
   ],
@@ -106,8 +106,8 @@ test.each([
 
 test("keeps the existing image in an append-only directory, whichever is newer, and reports the conflict", () => {
   for (const theirs of [version(1, "bb"), version(3, "bb")]) {
-    for (const ours of [committed(version(2, "aa")), { ...NOTHING, promised: promiseOf(version(2, "aa")) }]) {
-      expect(decide(ours, theirs, APPEND)).toMatchObject([{ kind: "keep", learn: [], conflict: true }]);
+    for (const ours of [committed(version(2, "aa")), { ...NOTHING, pending: promiseOf(version(2, "aa")) }]) {
+      expect(decide(ours, theirs, APPEND)).toMatchObject([{ kind: "keep", newSignatures: [], conflict: true }]);
     }
   }
   expect(decide(null, version(1, "bb"), APPEND)).toMatchObject([{ kind: "take" }]);
@@ -142,9 +142,9 @@ test("adds a signature to a full list only if it sorts before the list's last si
   const full = version(1, "aa", ...Array.from({ length: VERSION_SIGNATURES_MAX }, (_, n) => 10 + n));
   const [small, large] = [version(1, "aa", 3, 15, 90), version(1, "aa", 15, 90)];
   expect(decide(committed(full), small)).toMatchObject([
-    { kind: "keep", learn: [new Uint8Array(64).fill(3)] },
+    { kind: "keep", newSignatures: [new Uint8Array(64).fill(3)] },
   ]);
-  expect(decide(committed(full), large)).toMatchObject([{ kind: "keep", learn: [] }]);
+  expect(decide(committed(full), large)).toMatchObject([{ kind: "keep", newSignatures: [] }]);
 });
 
 const some = fc
@@ -162,9 +162,9 @@ test("selects for verification exactly the signatures that change the merged ver
       const [decision] = decide(committed(ours), theirs);
       if (decision?.kind !== "keep") return;
       const merged = mergeVersions(ours, theirs);
-      if (decision.learn.length > 0) {
+      if (decision.newSignatures.length > 0) {
         learnt += 1;
-        const signatures = decision.learn.toSorted(compareBytes);
+        const signatures = decision.newSignatures.toSorted(compareBytes);
         expect(mergeVersions(ours, { ...theirs, signatures })).toEqual(merged);
       } else expect(merged).toEqual(ours);
     }),
@@ -177,8 +177,8 @@ test("selects for verification exactly the signatures that change the merged ver
 function follow(ours: Version, theirs: Version): Version {
   const [decision] = decide(committed(ours), theirs);
   if (decision?.kind === "take") return decision.theirs;
-  if (decision?.kind !== "keep" || decision.learn.length === 0) return ours;
-  return mergeVersions(ours, { ...theirs, signatures: decision.learn });
+  if (decision?.kind !== "keep" || decision.newSignatures.length === 0) return ours;
+  return mergeVersions(ours, { ...theirs, signatures: decision.newSignatures });
 }
 
 test("two servers converge after one exchange and then have nothing left to do", () => {
@@ -188,7 +188,7 @@ test("two servers converge after one exchange and then have nothing left to do",
       const right = follow(b, a);
       expect(left).toEqual(right);
       expect(compareVersions(left, mergeVersions(a, b))).toBe(0);
-      expect(decide(committed(left), right)).toMatchObject([{ kind: "keep", learn: [] }]);
+      expect(decide(committed(left), right)).toMatchObject([{ kind: "keep", newSignatures: [] }]);
     }),
     { numRuns: 1000 },
   );

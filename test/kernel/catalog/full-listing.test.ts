@@ -154,7 +154,7 @@ test("reports an invalid listing as a problem, which expires once the peer stops
   const dialled = hear().find(({ kind }) => kind === "dial");
   const conn = dialled?.kind === "dial" ? dialled.conn : (0 as ConnId);
   rig.feed({ kind: "conn_open", conn, address: "10.0.0.1:24783" as never, side: "dialled" });
-  const [call] = rig.node.links.conns.get(conn)?.calls.keys() ?? [];
+  const [call] = rig.node.connections.conns.get(conn)?.calls.keys() ?? [];
   const frame = encodeFrame({ ...answerOf([]), id: call ?? 0 } as Message);
   frame[frame.length - 1] = 0x80; // Replace the map with an array.
   rig.feed({ kind: "frame", conn, bytes: frame });

@@ -22,9 +22,9 @@ const promised = (of: Version): Promised => ({ ...of, stage: "s", mode: "append"
 const rules = (appendOnly: boolean): Rules => ({
   appendOnly,
   futureSkewMs: SKEW,
-  rare: rareAt(new Map(), "/k/a" as VPath),
-  isListed: () => false,
-  isAlone: () => false,
+  sparse: rareAt(new Map(), "/k/a" as VPath),
+  isOnKeepList: () => false,
+  hasNoSource: () => false,
 });
 
 type Asked = { version: Version; mode: Upload["mode"]; oldImage: ImageId | null };
@@ -42,12 +42,12 @@ const isAppend = (of: Case) => of.offer.mode === "append";
 const isReplace = (of: Case) => of.offer.mode === "replace";
 const onlyAppends = (of: Case) => of.appendOnly;
 const tooFar = (of: Case) => of.offer.version.timestamp - NOW > SKEW;
-const running = (of: Case) => of.entry.promised !== null;
-const idle = (of: Case) => of.entry.promised === null;
+const running = (of: Case) => of.entry.pending !== null;
+const idle = (of: Case) => of.entry.pending === null;
 const inPlace = (of: Case) => of.entry.committed !== null;
-const runningSame = (of: Case) => of.entry.promised?.image === of.offer.version.image;
+const runningSame = (of: Case) => of.entry.pending?.image === of.offer.version.image;
 const inPlaceSame = (of: Case) => of.entry.committed?.image === of.offer.version.image;
-const present = (of: Case) => of.entry.promised ?? of.entry.committed;
+const present = (of: Case) => of.entry.pending ?? of.entry.committed;
 const conditional = (of: Case) => of.offer.oldImage !== null;
 const otherThanAsked = (of: Case) => (present(of) ? present(of)?.image : null) !== of.offer.oldImage;
 const behind = (of: Case) => {
@@ -95,7 +95,7 @@ function* cases(): Generator<Case> {
   }
   for (const committed of here) {
     for (const running of here) {
-      const entry = { ...NOTHING, committed, promised: running === null ? null : promised(running) };
+      const entry = { ...NOTHING, committed, pending: running === null ? null : promised(running) };
       for (const offer of wants) for (const appendOnly of [false, true]) yield { entry, offer, appendOnly };
     }
   }
@@ -115,7 +115,7 @@ test("decides every combination as the decision table does, without modifying it
     else {
       said = verdict.kind === "start" ? `start ${verdict.mode}` : `already_here ${verdict.at}`;
       if (verdict.supersedes !== null) {
-        expect(verdict.supersedes).toBe(one.entry.promised);
+        expect(verdict.supersedes).toBe(one.entry.pending);
         said += " superseding";
       }
     }
@@ -153,7 +153,7 @@ test("never starts a download of a version older than the current one", () => {
   let starts = 0;
   for (const { entry, offer, appendOnly } of cases()) {
     if (judge(entry, uploadOf(offer), rules(appendOnly), NOW).kind !== "start") continue;
-    const head = entry.promised ?? entry.committed;
+    const head = entry.pending ?? entry.committed;
     if (head === null) continue;
     starts += 1;
     const { timestamp, image, signatures } = head;

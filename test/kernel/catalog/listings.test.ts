@@ -49,7 +49,7 @@ test("evicts the least recently used listing when the cache is full", () => {
   const [a, b] = [cachedListing(cache, catalog, "/a" as VPath), cachedListing(cache, catalog, "/b" as VPath)];
   expect(cachedListing(cache, catalog, "/a" as VPath)).toBe(a);
   cachedListing(cache, catalog, "/c" as VPath);
-  expect([...cache.held.keys()]).toEqual(["/a", "/c"]);
+  expect([...cache.listings.keys()]).toEqual(["/a", "/c"]);
   expect(cachedListing(cache, catalog, "/a" as VPath)).toBe(a);
   expect(cachedListing(cache, catalog, "/b" as VPath)).not.toBe(b);
 });

@@ -28,7 +28,7 @@ function server(holdings: readonly Holding[], more: Partial<Surveyed> = {}): Sur
     refused: null,
     problems: [],
     aheadMs: null,
-    namesSilent: true,
+    reportsSilentPeers: true,
     features: [],
     silence: null,
     isHeard: true,

@@ -51,7 +51,7 @@ type Case = {
   readonly offer?: Features;
   readonly times?: boolean;
   /** ID of the version whose index the caller has already cached. */
-  readonly own?: ImageId;
+  readonly cachedImage?: ImageId;
   /** Number of the first DNS lookup that succeeds. */
   readonly resolvesFrom?: number;
 };
@@ -60,11 +60,11 @@ type Outcome = {
   readonly blocks: ReadonlyMap<number, Uint8Array>;
   readonly missed: readonly string[];
   /** The block numbers in each `GetBlocks` request. */
-  readonly asked: readonly (readonly number[])[];
+  readonly requested: readonly (readonly number[])[];
   readonly opened: Opened | null;
   readonly reading: Reading | null;
   /** Kinds of the effects that the reader emitted before it became ready at `readyMs`. */
-  readonly before: readonly Effect["kind"][];
+  readonly effectsBeforeReady: readonly Effect["kind"][];
   readonly readyMs: number;
   readonly dials: number;
 };
@@ -72,7 +72,7 @@ type Outcome = {
 /** Opens a version on `server`, requests all of its blocks at once and returns the outcome. */
 function open(
   server: Server,
-  { index = indexWith(0), offer = ["many-blocks", "times"], times = false, own, resolvesFrom = 1 }: Case = {},
+  { index = indexWith(0), offer = ["many-blocks", "times"], times = false, cachedImage: own, resolvesFrom = 1 }: Case = {},
 ): Outcome {
   let mono = 0;
   const now = () => ({ mono: mono as MonoMs, wall: 1 as UnixMs });
@@ -141,7 +141,7 @@ function open(
     for (const effect of step(state, event, now())) perform(effect);
   }
   const [opened, reading] = [openedBy(state), readingOf(state)];
-  return { blocks, missed, asked, opened, reading, before, readyMs, dials };
+  return { blocks, missed, requested: asked, opened, reading, effectsBeforeReady: before, readyMs, dials };
 }
 
 /** A well-behaved server that has the version and returns every requested block. */
@@ -162,7 +162,7 @@ test("requests blocks again that did not fit in a response", () => {
       ? { type: "GetBlocks", given: bitsOf([0]), data: blockAt(request.blocks[0] ?? 0) }
       : honest(request),
   );
-  expect(outcome.asked).toEqual([[0, 1, 2], [1, 2], [2]]);
+  expect(outcome.requested).toEqual([[0, 1, 2], [1, 2], [2]]);
   expect(isWhole(outcome)).toBe(true);
 });
 
@@ -222,26 +222,26 @@ describe("file modification times", () => {
 describe("a reader with a cached index", () => {
   test("opens the version before any DNS lookup, and fetches blocks once a server is found", () => {
     for (const resolvesFrom of [1, 4]) {
-      const outcome = open(honest, { own: IMAGE, times: true, resolvesFrom });
-      expect(outcome.before).toEqual(["disk"]);
+      const outcome = open(honest, { cachedImage: IMAGE, times: true, resolvesFrom });
+      expect(outcome.effectsBeforeReady).toEqual(["disk"]);
       expect(outcome.opened).toMatchObject({ times: null, text: TEXT, origin: { address: null } });
       expect(isWhole(outcome)).toBe(true);
     }
   });
 
   test("reports a deadline error for each block that no server delivers in time", () => {
-    expect(open(honest, { own: IMAGE, resolvesFrom: Infinity }).missed).toEqual(Array(3).fill("deadline"));
-    expect(open(() => "silent", { own: IMAGE }).missed).toEqual(Array(3).fill("deadline"));
+    expect(open(honest, { cachedImage: IMAGE, resolvesFrom: Infinity }).missed).toEqual(Array(3).fill("deadline"));
+    expect(open(() => "silent", { cachedImage: IMAGE }).missed).toEqual(Array(3).fill("deadline"));
   });
 
   test("distinguishes a server that denies read access from one that no longer has the blocks", () => {
-    const missed = (text: string) => open(() => ({ type: "Error", text }), { own: IMAGE }).missed;
+    const missed = (text: string) => open(() => ({ type: "Error", text }), { cachedImage: IMAGE }).missed;
     expect(missed("may_not_read")).toEqual(Array(3).fill("may_not_read"));
     expect(missed("no")).toEqual(Array(3).fill("gone"));
   });
 
   test("fails to open if the cached index belongs to a different version", () => {
-    const { reading, before } = open(honest, { own: "cd".repeat(32) as ImageId });
+    const { reading, effectsBeforeReady: before } = open(honest, { cachedImage: "cd".repeat(32) as ImageId });
     expect(reading).toMatchObject({ ok: false, code: "index_invalid", text: TEXT });
     expect(before).not.toContain("resolve");
   });

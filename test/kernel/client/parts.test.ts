@@ -23,13 +23,13 @@ type Many = Extract<Request, { type: "GetBlocks" }>;
 type Server = {
   readonly offer: string;
   /** Interval between consecutive responses. */
-  readonly ms?: number;
+  readonly intervalMs?: number;
   /** Returns the server's response to the nth `GetBlocks` request. */
-  readonly many?: (request: Many, nth: number) => Response;
+  readonly onGetBlocks?: (request: Many, nth: number) => Response;
 };
 
 /** Downloads a whole tree and returns the number of blocks in each request. A request by hash counts as 0. */
-function get({ offer, ms = 1, many = fullBlocks }: Server): readonly number[] {
+function get({ offer, intervalMs: ms = 1, onGetBlocks: many = fullBlocks }: Server): readonly number[] {
   let mono = 0;
   const now = () => ({ mono: mono as MonoMs, wall: 1 as UnixMs });
   const wanted = { kind: "tree", root: "/r" as RootName, name: "x", stage: "0" } as const;
@@ -75,7 +75,7 @@ function get({ offer, ms = 1, many = fullBlocks }: Server): readonly number[] {
 test.each([
   ["a fast server", { offer: LONG }, 32],
   ["a fast server without the long-answers feature", { offer: "many-blocks" }, 8],
-  ["a bandwidth-limited server", { offer: LONG, ms: 300 }, 1],
+  ["a bandwidth-limited server", { offer: LONG, intervalMs: 300 }, 1],
   ["a 0.6.12 server", { offer: "" }, 0],
 ])("adapts the largest request size to %s", (_, server, blocks) => {
   expect(Math.max(...get(server))).toBe(blocks);
@@ -84,13 +84,13 @@ test.each([
 test("falls back to hashes when a server rejects block numbers, since a newer version may have the same files", () => {
   const many = (request: Many, nth: number): Response =>
     nth > 40 ? { type: "Error", text: "no such block" } : fullBlocks(request);
-  expect(get({ offer: LONG, many }).at(-1)).toBe(0);
+  expect(get({ offer: LONG, onGetBlocks: many }).at(-1)).toBe(0);
 });
 
 test("keeps requesting blocks by number after a busy response", () => {
   const many = (request: Many, nth: number): Response =>
     nth === 35 ? { type: "Error", text: BUSY } : fullBlocks(request);
-  expect(get({ offer: LONG, many })).not.toContain(0);
+  expect(get({ offer: LONG, onGetBlocks: many })).not.toContain(0);
 });
 
 test("requests blocks again that a response omits", () => {
@@ -99,5 +99,5 @@ test("requests blocks again that a response omits", () => {
     given: firstBits(1),
     data: new Uint8Array(BLOCK_BYTES),
   });
-  expect(get({ offer: LONG, many })).toHaveLength(BLOCKS);
+  expect(get({ offer: LONG, onGetBlocks: many })).toHaveLength(BLOCKS);
 });

@@ -55,7 +55,7 @@ function server(
     refused: null,
     problems: [],
     aheadMs: null,
-    namesSilent: true,
+    reportsSilentPeers: true,
     features: [],
     silence: null,
     isHeard: true,

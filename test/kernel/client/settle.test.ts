@@ -39,7 +39,7 @@ function server(image: ImageId | null, state: Holding["state"] = "complete"): Su
     refused: null,
     problems: [],
     aheadMs: null,
-    namesSilent: true,
+    reportsSilentPeers: true,
     features: [],
     silence: null,
     isHeard: true,
@@ -114,7 +114,7 @@ test.each([
   "declares a winner when two servers have our image, %i sent receipts, hook failure is %j and the poll is %j: %s",
   (count, isTroubled, look, kind) => {
     const received = new Set(["1", "2"].slice(0, count) as MachineId[]);
-    const contest = { ...createContest(before), ours, received, isTroubled };
+    const contest = { ...createContest(before), ours, received, hasHookFailed: isTroubled };
     expect(looked(contest, [server(ours), server(ours)], look).kind).toBe(kind);
   },
 );

@@ -217,9 +217,9 @@ test("counts a server that is down if any peer reports that it has the directory
 
 test("records that an older server does not report its silent peers", () => {
   expect(look({ [ONE]: server(1, null, { "/configs/": {}, "/cluster/configs/": {} }) })).toMatchObject([
-    { namesSilent: false },
+    { reportsSilentPeers: false },
   ]);
-  expect(look({ [ONE]: server(1) })).toMatchObject([{ namesSilent: true }]);
+  expect(look({ [ONE]: server(1) })).toMatchObject([{ reportsSilentPeers: true }]);
 });
 
 test("reports only the server problems that could explain a missing image", () => {

@@ -118,7 +118,7 @@ test.each([
   rig.feed({ kind: "datagram", from: addressOf(2), bytes });
   rig.open(4, addressOf(2).replace(/:.*/, ":50001"));
   askDialects(rig.node);
-  answer(rig, rig.node.out.splice(0), { [addressOf(1)]: OURS, [addressOf(2)]: OURS });
+  answer(rig, rig.node.effects.splice(0), { [addressOf(1)]: OURS, [addressOf(2)]: OURS });
   rig.wait(6_000);
   expect(allTakeBytes(rig.node)).toBe(true);
   goBack(rig);

@@ -190,7 +190,7 @@ test("ignores a Follow from an unlisted host, whichever features it offers", () 
   });
   const follow: Notification = { type: "Follow", number: 1, ...VERSION };
   rig.frame(6, { kind: "notification", notification: follow });
-  expect(rig.node.downloads.following.others.size).toBe(0);
+  expect(rig.node.downloads.subscriptions.incoming.size).toBe(0);
 });
 
 test("requests other servers' shares from the client when no peer has them", () => {
@@ -303,7 +303,7 @@ test("announces a large set of blocks as bitmaps of at most 524,288 blocks each"
   const [download] = rig.node.downloads.running.values();
   if (download === undefined) throw new Error("the download must be running");
   tellStored(rig.node, { ...download, stored: new Uint8Array(100_000).fill(0xff) });
-  const told = notificationsOf(rig.node.out, follower).flatMap((each) =>
+  const told = notificationsOf(rig.node.effects, follower).flatMap((each) =>
     each.type === "Have" && each.have.kind === "bits" ? [[each.have.from, each.have.bits.length]] : [],
   );
   expect(told).toEqual([

@@ -48,7 +48,7 @@ function wait(rig: Rig, ms: number): void {
     rig.wait(1_000);
     for (const download of rig.node.downloads.running.values()) {
       if (download.phase.kind !== "loading") continue;
-      const { image } = download.promised;
+      const { image } = download.pending;
       rig.done("load_index", { kind: "index", index: { ...large, image } });
       if (isAsked(rig, "prepare_stage")) rig.done("prepare_stage", all);
     }
@@ -87,7 +87,7 @@ test("suspends a stalled download in favour of a waiting one, keeps serving its 
   expect(last.phase.kind).toBe("waiting");
   rig.open(4);
   rig.request(4, 1, { type: "GetBlock", hash: question.hash, hint: question.hint });
-  rig.done("load_index", { kind: "index", index: { ...large, image: last.promised.image } });
+  rig.done("load_index", { kind: "index", index: { ...large, image: last.pending.image } });
   expect(isAsked(rig, "read_block")).toBe(true);
   wait(rig, requestMs * 2);
   expect(last.phase.kind).toBe("blocks");
@@ -159,5 +159,5 @@ test("lets an append supersede a suspended download whose client has disconnecte
   expect(waiting).toHaveLength(1);
   append(rig, 4, 101, `v${waiting[0]}`);
   rig.done("put_promise");
-  expect(rig.node.downloads.running.get(pathOf(`v${waiting[0]}`))?.promised.image).toBe(imageOf(101));
+  expect(rig.node.downloads.running.get(pathOf(`v${waiting[0]}`))?.pending.image).toBe(imageOf(101));
 });

@@ -100,7 +100,7 @@ describe.each([
 
 test("caches blocks in memory only near the end of a download", () => {
   const { rig, answer } = fetching(true, { blocks: 400 });
-  while (rig.node.chores.transfer.fetched.blocks < 130) answer(1, GIGABIT);
+  while (rig.node.gc.transfer.fetched.blocks < 130) answer(1, GIGABIT);
   expect(rig.node.downloads.recent.size).toBe(0);
   answer(20, GIGABIT);
   expect(rig.node.downloads.recent.size).toBeGreaterThan(0);

@@ -99,7 +99,7 @@ test("searches the older version with the client's checksums before requesting a
   });
   const rest = rig.done("find_moved", { kind: "found", found: Uint8Array.of(0, 0b1111_0000, 0b111) });
   expect(blocksAsked(rest)).toEqual([10, 11, 19]);
-  expect(rig.node.chores.transfer.reused.blocks).toBe(10 + 7);
+  expect(rig.node.gc.transfer.reused.blocks).toBe(10 + 7);
 });
 
 test("announces many recovered blocks to followers in a single message", () => {
@@ -162,7 +162,7 @@ describe("a peer that requests checksums", () => {
   test.each([1, BLOCKS, 2 ** 20])("receives none for block %i, which does not start a range", (block) => {
     const { rig } = fetching();
     expect(ask(rig, 1, block)).toEqual([answered(null)]);
-    expect(rig.node.downloads.running.get(pathOf("a"))?.moved.forOthers).toEqual([]);
+    expect(rig.node.downloads.running.get(pathOf("a"))?.deltaTransfer.peerRanges).toEqual([]);
   });
 
   test("receives none if the client cannot compute them", () => {

@@ -69,7 +69,7 @@ test("requests one of several identical blocks and copies it to the other positi
     { offsets: [0], counts: [2], to: { offsets: [2 * BLOCK_BYTES, 3 * BLOCK_BYTES] } },
   ]);
   rig.done("repeat_blocks");
-  expect(rig.node.chores.transfer).toMatchObject({
+  expect(rig.node.gc.transfer).toMatchObject({
     fetched: { blocks: 1 },
     reused: { bytes: 2 * BLOCK_BYTES, blocks: 2 },
   });

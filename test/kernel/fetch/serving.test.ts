@@ -32,7 +32,7 @@ test.each([
   expect(scene.take("read_blocks").fields["offsets"]).toEqual(
     Array.from({ length: count }, (_, at) => at * BLOCK_BYTES),
   );
-  expect(scene.rig.node.serving.credit.strangers).toBe(count * BLOCK_BYTES);
+  expect(scene.rig.node.serving.credit.unlistedBytes).toBe(count * BLOCK_BYTES);
 });
 
 test("does not read blocks of the committed image while it is being replaced, or after that commit fails", () => {

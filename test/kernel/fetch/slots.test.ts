@@ -33,9 +33,9 @@ test.each([32_768, 65_536, 1_048_576])(
   (bytes) => {
     const slots = create(2);
     requested(slots, 0, holder(1), bytes);
-    expect(slots.onWayBytes).toBe(bytes);
+    expect(slots.inFlightBytes).toBe(bytes);
     failed(slots, 0, holder(1));
-    expect(slots.onWayBytes).toBe(0);
+    expect(slots.inFlightBytes).toBe(0);
   },
 );
 
@@ -120,7 +120,7 @@ class Twin {
   queueOf(slot: number): number[] {
     return this.queues[Math.floor((slot % 1500) / 100)] ?? [];
   }
-  become(slot: number, change: Partial<TwinSlot>): void {
+  update(slot: number, change: Partial<TwinSlot>): void {
     const queue = this.queueOf(slot);
     if (queue.includes(slot)) queue.splice(queue.indexOf(slot), 1);
     Object.assign(this.slots[slot] as TwinSlot, change);
@@ -170,22 +170,22 @@ test("matches the reference model after any sequence of events", () => {
         const was = JSON.stringify(twin.slots);
         if (what === "ask" && now.kind === "wanted") {
           requested(slots, slot, holder(n));
-          twin.become(slot, { kind: "requested", from: n });
+          twin.update(slot, { kind: "requested", from: n });
         } else if (what === "arrive") {
           ops += 1;
           const fresh = now.kind === "wanted" || now.kind === "requested";
           expect(arrived(slots, slot, op(ops))).toBe(fresh);
-          if (fresh) twin.become(slot, { kind: "writing", op: ops });
+          if (fresh) twin.update(slot, { kind: "writing", op: ops });
         } else if (what === "fail") {
           const asked = now.kind === "requested" && now.from === n;
           expect(failed(slots, slot, holder(n))).toBe(asked);
-          if (asked) twin.become(slot, { kind: "wanted" });
+          if (asked) twin.update(slot, { kind: "wanted" });
         } else if (what === "write" || what === "tear") {
           const mine = now.kind === "writing";
           const by = op(n === 1 ? now.op : now.op + 1);
           if (what === "write") expect(written(slots, slot, by) !== null).toBe(mine && n === 1);
           else expect(writeFailed(slots, slot, by)).toBe(mine && n === 1);
-          if (mine && n === 1) twin.become(slot, { kind: what === "write" ? "stored" : "wanted" });
+          if (mine && n === 1) twin.update(slot, { kind: what === "write" ? "stored" : "wanted" });
         }
         if (JSON.stringify(twin.slots) !== was) done.set(what, (done.get(what) ?? 0) + 1);
       }

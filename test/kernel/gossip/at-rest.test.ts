@@ -39,9 +39,9 @@ test("reuses the encoded packet while nothing changes, and gossips a change in t
   const [second] = packetsOf(rig.wait(ROUND_MS));
   expect(second).toBe(first);
   // Change the digest without any download, as happens when a server merges new signatures.
-  const known = rig.node.reconcile.digests.get(SITE);
+  const known = rig.node.antiEntropy.digests.get(SITE);
   if (known === undefined) throw new Error("a directory with an image must have a digest");
-  rig.node.reconcile.digests.set(SITE, { ...known, digest: OTHER });
+  rig.node.antiEntropy.digests.set(SITE, { ...known, digest: OTHER });
   expect(digestsIn(rig.wait(ROUND_MS))).toEqual([OTHER]);
 });
 
@@ -59,7 +59,7 @@ test("notifies an idle peer of a complete image when another peer reports that i
   rig.start([HERE]);
   rig.gossip(1, NOTHING);
   rig.gossip(2, NOTHING);
-  const digest = rig.node.reconcile.digests.get(SITE)?.digest;
+  const digest = rig.node.antiEntropy.digests.get(SITE)?.digest;
   if (digest === undefined) throw new Error("a directory with an image must have a digest");
   rig.gossip(1, { type: "Reconcile", path: SITE, digest, watches: new Map([[X, [machineOf(2)]]]) });
   const told = sentPackets(rig.wait(ROUND_MS)).filter(
@@ -77,12 +77,12 @@ test("stops tracking a request after its response, its timeout or the end of its
     const dialled = rig.all.find((each) => each.kind === "dial");
     if (dialled?.kind !== "dial") throw new Error("the server must request the listing");
     rig.feed({ kind: "conn_open", conn: dialled.conn, address: dialled.address, side: "dialled" });
-    expect(hasCalls(rig.node.links)).toBe(true);
+    expect(hasCalls(rig.node.connections)).toBe(true);
     return { rig, conn: dialled.conn };
   };
   const closed = asking();
   closed.rig.feed({ kind: "conn_closed", conn: closed.conn, why: "closed" });
-  expect(hasCalls(closed.rig.node.links)).toBe(false);
+  expect(hasCalls(closed.rig.node.connections)).toBe(false);
   const answered = asking();
   const [question] = sentFrames(answered.rig.all, answered.conn);
   if (question?.kind !== "request") throw new Error("the server must request the listing");
@@ -92,12 +92,12 @@ test("stops tracking a request after its response, its timeout or the end of its
     keepListHash: OTHER,
     listing: [],
   });
-  expect(hasCalls(answered.rig.node.links)).toBe(false);
+  expect(hasCalls(answered.rig.node.connections)).toBe(false);
   const late = asking();
   // Allow time for several retries.
   for (let time = 0; time < 5 * DEFAULT_LIMITS.requestMs; time += ROUND_MS) late.rig.wait(ROUND_MS);
-  expect(late.rig.node.links.conns.get(late.conn)?.calls.size).toBe(0);
-  expect(hasCalls(late.rig.node.links)).toBe(false);
+  expect(late.rig.node.connections.conns.get(late.conn)?.calls.size).toBe(0);
+  expect(hasCalls(late.rig.node.connections)).toBe(false);
 });
 
 test("requests blocks from an uploading client even if it never sent PublishImage", () => {

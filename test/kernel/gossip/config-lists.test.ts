@@ -140,7 +140,7 @@ test("fetches a list once for all peers with the same digest, and retries at ano
     rig
       .wait(1_000)
       .flatMap((each) =>
-        each.kind === "http_get" && rig.node.life.operations.waiting.get(each.op)?.kind === "configs"
+        each.kind === "http_get" && rig.node.runtime.operations.waiting.get(each.op)?.kind === "configs"
           ? [each]
           : [],
       );
@@ -181,7 +181,7 @@ test("fetches at most eight different lists at a time, and never directly in rea
   expect(pages(effects)).toEqual([]);
   rig.wait(1_000);
   expect(
-    [...rig.node.life.operations.waiting.values()].filter(({ kind }) => kind === "configs"),
+    [...rig.node.runtime.operations.waiting.values()].filter(({ kind }) => kind === "configs"),
   ).toHaveLength(8);
 });
 

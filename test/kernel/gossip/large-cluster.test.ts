@@ -117,7 +117,7 @@ test("acknowledges a gossiped complete image in a large cluster only if a client
 
 test("does nothing for gossip that matches the local digests, until the local state changes", () => {
   const rig = among(MANY);
-  const digest = rig.node.reconcile.digests.get(SITE)?.digest as Digest;
+  const digest = rig.node.antiEntropy.digests.get(SITE)?.digest as Digest;
   const said = { ...NOTHING, baseDirs: new Map([[SITE, digest]]) };
   expect(rig.gossip(1, said)).toEqual([]);
   expect(rig.gossip(2, said)).toEqual([]);

@@ -187,10 +187,10 @@ test("does not treat our own earlier upload as a remote change, and applies late
   fc.assert(
     fc.property(anyThree, anyIndex, ([base, sent, own], theirs) => {
       for (const wasThere of [false, true])
-        expect(mergeTrees(base, own, sent, [{ tree: sent, wasThere }])).toEqual({ ok: true, tree: own });
-      expect(mergeTrees(base, own, base, [{ tree: sent, wasThere: false }])).toEqual({ ok: true, tree: own });
+        expect(mergeTrees(base, own, sent, [{ tree: sent, wasCommitted: wasThere }])).toEqual({ ok: true, tree: own });
+      expect(mergeTrees(base, own, base, [{ tree: sent, wasCommitted: false }])).toEqual({ ok: true, tree: own });
       // Others have built on our upload, and nothing has changed locally since.
-      const after = mergeTrees(base, sent, theirs, [{ tree: sent, wasThere: true }]);
+      const after = mergeTrees(base, sent, theirs, [{ tree: sent, wasCommitted: true }]);
       expect(after).toEqual({ ok: true, tree: theirs });
     }),
     { numRuns: 500 },
@@ -204,7 +204,7 @@ test.each<[string, boolean, readonly string[]]>([
   const [base, sent, theirs] = three([{ "/a": file(1) }, { "/a": file(2) }, { "/a": file(3) }]);
   if (base === undefined || sent === undefined || theirs === undefined)
     throw new Error("expected three trees");
-  const merged = mergeTrees(base, sent, theirs, [{ tree: sent, wasThere }]);
+  const merged = mergeTrees(base, sent, theirs, [{ tree: sent, wasCommitted: wasThere }]);
   expect(merged).toEqual(conflicts.length > 0 ? { ok: false, conflicts } : { ok: true, tree: theirs });
 });
 
@@ -215,8 +215,8 @@ test("uses whichever of several earlier uploads the remote side has as the merge
   for (const theirs of [base, first, second])
     expect(
       mergeTrees(base, own, theirs, [
-        { tree: second, wasThere: false },
-        { tree: first, wasThere: theirs !== base },
+        { tree: second, wasCommitted: false },
+        { tree: first, wasCommitted: theirs !== base },
       ]),
     ).toEqual({ ok: true, tree: own });
 });

@@ -24,10 +24,10 @@ const HELD = {
   "a damage record": ({ scrub }) => scrub.damaged.size,
   "a scrub's index": ({ scrub }) => Number(scrub.current !== null),
   "a running removal": ({ retention }) => retention.running.size,
-  "a high-water mark": ({ catalog }) => Number(rareAt(catalog.rare, pathOf("a")).published !== null),
+  "a high-water mark": ({ catalog }) => Number(rareAt(catalog.sparse, pathOf("a")).published !== null),
   "an early download": ({ downloads }) => downloads.early.size,
-  "an index pushed by a client": ({ downloads }) => downloads.sentIndexes.size,
-  "a retry backoff": ({ downloads }) => downloads.avoided.size,
+  "an index pushed by a client": ({ downloads }) => downloads.pushedIndexes.size,
+  "a retry backoff": ({ downloads }) => downloads.backoffs.size,
   "a pending configuration": ({ directories }) => Number(directories.wanted !== null),
 } satisfies Record<string, (node: NodeState) => number>;
 

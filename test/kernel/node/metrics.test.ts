@@ -46,7 +46,7 @@ test("counts transferred bytes from the start of the process, excluding totals f
   rig.start([], { transfer: { fetched: amount(500), reused: none, linked: none, served: none } });
   expect(statusPage(rig.node, "/status/")).toMatchObject({ transfer: { fetched: { bytes: 500 } } });
   expect(valueOf(rig, "ciruela_fetched_bytes_total")).toBe(0);
-  rig.node.chores.transfer = { ...rig.node.chores.transfer, fetched: amount(700) };
+  rig.node.gc.transfer = { ...rig.node.gc.transfer, fetched: amount(700) };
   expect(valueOf(rig, "ciruela_fetched_bytes_total")).toBe(200);
 });
 
@@ -73,13 +73,13 @@ test("reports ready between start-up and shutdown, and live unless the server ha
   expect(healthOf(rig.node, "/livez")).toMatchObject({ ok: true });
   rig.start();
   expect(healthOf(rig.node, "/readyz")).toEqual({ ok: true, reason: "ok" });
-  rig.node.life.phase = "stopping";
+  rig.node.runtime.phase = "stopping";
   expect(healthOf(rig.node, "/readyz")).toMatchObject({
     ok: false,
     reason: expect.stringContaining("stopping"),
   });
   expect(healthOf(rig.node, "/livez")).toMatchObject({ ok: true });
-  rig.node.life.phase = "failed";
+  rig.node.runtime.phase = "failed";
   expect(healthOf(rig.node, "/livez")).toMatchObject({ ok: false });
   expect(healthOf(rig.node, "/status/")).toBeNull();
 });

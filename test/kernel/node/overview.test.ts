@@ -85,6 +85,6 @@ test("includes the listed addresses that the server has identified as its own", 
   const rig = createRig();
   rig.start();
   expect(overviewOf(rig.node, [])).toMatchObject({ addresses: [] });
-  rig.node.peers.ownAddresses.add(addressOf(1));
+  rig.node.membership.ownAddresses.add(addressOf(1));
   expect(overviewOf(rig.node, [])).toMatchObject({ addresses: [addressOf(1)] });
 });

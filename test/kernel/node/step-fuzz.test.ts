@@ -75,10 +75,10 @@ class World {
   readonly prng: Prng;
   readonly conns = new Set<number>();
   readonly dials: number[] = [];
-  readonly asked: Open[] = [];
+  readonly requests: Open[] = [];
   readonly ops: { readonly op: number; readonly kind: "digest" | "http_get" }[] = [];
   accepted = 0;
-  seen = 0;
+  effectCount = 0;
 
   constructor(seed: number) {
     this.prng = keyed(seed, "fuzz");
@@ -122,31 +122,31 @@ class World {
   }
 
   /** Records the node's outstanding requests, so that the fuzzer can complete them later. */
-  take(effects: readonly Effect[]): void {
+  recordEffects(effects: readonly Effect[]): void {
     for (const effect of effects) {
       if (effect.kind === "dial") this.dials.push(effect.conn);
       if (effect.kind === "digest" || effect.kind === "http_get")
         this.ops.push({ op: effect.op, kind: effect.kind });
-      if (effect.kind === "close") this.closing(effect.conn);
+      if (effect.kind === "close") this.close(effect.conn);
       if (effect.kind !== "send_frame") continue;
       for (const message of sentFrames([effect])) {
-        if (message.kind === "request") this.asked.push({ conn: effect.conn, ...message });
+        if (message.kind === "request") this.requests.push({ conn: effect.conn, ...message });
       }
     }
-    this.seen += effects.length;
+    this.effectCount += effects.length;
   }
-  closing(conn: number): void {
+  close(conn: number): void {
     if (!this.conns.delete(conn)) return;
-    this.take(this.rig.feed({ kind: "conn_closed", conn: conn as ConnId, why: "asked" }));
+    this.recordEffects(this.rig.feed({ kind: "conn_closed", conn: conn as ConnId, why: "asked" }));
   }
   frame(conn: number, message: Message): void {
     this.raw(conn, encodeFrame(message));
   }
   /** Delivers a frame, corrupting it with a probability of one in six. */
   raw(conn: number, bytes: Uint8Array): void {
-    this.take(this.rig.feed({ kind: "frame", conn: conn as ConnId, bytes: this.broken(bytes) }));
+    this.recordEffects(this.rig.feed({ kind: "frame", conn: conn as ConnId, bytes: this.maybeCorrupt(bytes) }));
   }
-  broken(bytes: Uint8Array): Uint8Array {
+  maybeCorrupt(bytes: Uint8Array): Uint8Array {
     if (!chance(this.prng, 1, 6)) return bytes;
     const copy = bytes.slice();
     switch (below(this.prng, 4)) {
@@ -261,7 +261,7 @@ class World {
     const config = yourConfig === null ? { config: imageOf(5) as string as Digest } : {};
     const bytes = encodePacket({ machine: this.machine(), yourConfig, message: this.gossip(), ...config });
     const from = addressOf(1 + below(this.prng, 5));
-    this.take(this.rig.feed({ kind: "datagram", from, bytes: this.broken(bytes) }));
+    this.recordEffects(this.rig.feed({ kind: "datagram", from, bytes: this.maybeCorrupt(bytes) }));
   }
 
   found(): FoundImage {
@@ -316,27 +316,27 @@ class World {
         return { ok: true, value: { kind: "done" } };
     }
   }
-  answerDisk(): void {
+  completeDiskRequest(): void {
     const { pending } = this.rig;
     if (pending.length === 0) return;
     const [open] = pending.splice(chance(this.prng, 1, 2) ? 0 : below(this.prng, pending.length), 1);
-    this.take(this.rig.feed({ kind: "disk_done", op: open!.op, result: this.diskResult(open!.request) }));
+    this.recordEffects(this.rig.feed({ kind: "disk_done", op: open!.op, result: this.diskResult(open!.request) }));
   }
-  answerOther(): void {
+  completeOtherOperation(): void {
     const verify = this.rig.verifies.shift();
     if (verify !== undefined) {
       const holds = this.many(() => chance(this.prng, 3, 4));
-      this.take(this.rig.feed({ kind: "verified", op: verify, holds }));
+      this.recordEffects(this.rig.feed({ kind: "verified", op: verify, holds }));
     }
     const open = this.ops.shift();
     if (open?.kind === "digest")
-      this.take(this.rig.feed({ kind: "digested", op: open.op as never, digest: this.digest() }));
+      this.recordEffects(this.rig.feed({ kind: "digested", op: open.op as never, digest: this.digest() }));
     if (open?.kind !== "http_get") return;
     const body = Buffer.from(this.pick(PAGES).replace("HASH", this.digest()));
-    this.take(this.rig.feed({ kind: "http_got", op: open.op as never, body: this.pick([null, body, body]) }));
+    this.recordEffects(this.rig.feed({ kind: "http_got", op: open.op as never, body: this.pick([null, body, body]) }));
   }
-  answerPeer(): void {
-    const [open] = this.asked.splice(below(this.prng, Math.max(1, this.asked.length)), 1);
+  respondAsPeer(): void {
+    const [open] = this.requests.splice(below(this.prng, Math.max(1, this.requests.length)), 1);
     if (open === undefined) return;
     const response = this.response(open.request);
     this.frame(open.conn, { kind: "response", id: open.id, response });
@@ -348,18 +348,18 @@ class World {
     if (dialled !== undefined) {
       const conn = dialled as ConnId;
       if (chance(this.prng, 1, 3)) {
-        return this.take(this.rig.feed({ kind: "conn_closed", conn, why: "refused" }));
+        return this.recordEffects(this.rig.feed({ kind: "conn_closed", conn, why: "refused" }));
       }
       this.conns.add(conn);
       const offer = this.pick([undefined, "many-blocks", "many-blocks, later", "\xff"]);
-      return this.take(
+      return this.recordEffects(
         this.rig.feed({ kind: "conn_open", conn, address: addressOf(1), side: "dialled", offer }),
       );
     }
-    if (chance(this.prng, 1, 3) && this.conns.size > 0) return this.closing(this.pick([...this.conns]));
+    if (chance(this.prng, 1, 3) && this.conns.size > 0) return this.close(this.pick([...this.conns]));
     this.accepted += 2;
     this.conns.add(this.accepted);
-    this.take(this.rig.open(this.accepted));
+    this.recordEffects(this.rig.open(this.accepted));
   }
   someConn(): number {
     return chance(this.prng, 1, 20) || this.conns.size === 0
@@ -379,7 +379,7 @@ class World {
     const directories = this.many(() => this.pick(["other", "q", "site"]), 4).map(change);
     const each = new Map(directories.map((directory) => [directory.key, directory]));
     const sorted = [...each.values()].toSorted((a, b) => (a.key < b.key ? -1 : 1));
-    this.take(this.rig.feed({ kind: "config_changed", directories: sorted }));
+    this.recordEffects(this.rig.feed({ kind: "config_changed", directories: sorted }));
   }
 
   step(): void {
@@ -398,40 +398,40 @@ class World {
         return this.datagram();
       case 7:
       case 8:
-        return this.answerPeer();
+        return this.respondAsPeer();
       case 9:
-        return this.answerOther();
+        return this.completeOtherOperation();
       case 10:
-        return this.take(this.rig.wait(this.pick([1, 250, 1_000, 5_000, 130_000])));
+        return this.recordEffects(this.rig.wait(this.pick([1, 250, 1_000, 5_000, 130_000])));
       case 11: {
         const peers = this.many(() => 1 + below(this.prng, 5), 5).map((at) => ({
           address: addressOf(at),
           name: "n",
         }));
         const op = below(this.prng, 1_000) as never;
-        if (chance(this.prng, 1, 4)) return this.take(this.rig.feed({ kind: "peers_resolved", peers }));
-        return this.rig.node.life.operations.waiting.has(op)
+        if (chance(this.prng, 1, 4)) return this.recordEffects(this.rig.feed({ kind: "peers_resolved", peers }));
+        return this.rig.node.runtime.operations.waiting.has(op)
           ? undefined
-          : this.take(this.rig.feed({ kind: "verified", op, holds: [] }));
+          : this.recordEffects(this.rig.feed({ kind: "verified", op, holds: [] }));
       }
       default:
-        return this.answerDisk();
+        return this.completeDiskRequest();
     }
   }
 
   /** Disconnects all peers and clients, and completes every outstanding operation. */
   end(): void {
     for (let round = 0; round < 20; round++) {
-      for (const conn of this.conns) this.closing(conn);
+      for (const conn of this.conns) this.close(conn);
       for (const dialled of this.dials.splice(0)) {
-        this.take(this.rig.feed({ kind: "conn_closed", conn: dialled as ConnId, why: "refused" }));
+        this.recordEffects(this.rig.feed({ kind: "conn_closed", conn: dialled as ConnId, why: "refused" }));
       }
-      while (this.rig.verifies.length > 0 || this.ops.length > 0) this.answerOther();
+      while (this.rig.verifies.length > 0 || this.ops.length > 0) this.completeOtherOperation();
       for (const { op, request } of this.rig.pending.splice(0)) {
         const result = this.diskResult(request);
-        this.take(this.rig.feed({ kind: "disk_done", op, result }));
+        this.recordEffects(this.rig.feed({ kind: "disk_done", op, result }));
       }
-      this.take(this.rig.wait(1_000));
+      this.recordEffects(this.rig.wait(1_000));
     }
   }
 }
@@ -463,26 +463,26 @@ test("never throws on random events, and frees all connection state after peers 
     fc.property(fc.nat(), (seed) => {
       const world = new World(seed);
       const { node } = world.rig;
-      if (!chance(world.prng, 1, 10)) world.take(world.rig.start(world.many(() => world.found())));
+      if (!chance(world.prng, 1, 10)) world.recordEffects(world.rig.start(world.many(() => world.found())));
       for (let count = 0; count < STEPS; count++) {
         world.step();
-        expect(node.life.operations.waiting.size).toBe(
+        expect(node.runtime.operations.waiting.size).toBe(
           world.rig.pending.length + world.rig.verifies.length + world.ops.length,
         );
-        expect(node.publish.uploads.size).toBeLessThanOrEqual(DEFAULT_LIMITS.pendingUploadsMax);
+        expect(node.admission.uploads.size).toBeLessThanOrEqual(DEFAULT_LIMITS.pendingUploadsMax);
         expect(node.gossip.view.peers.size).toBeLessThanOrEqual(node.gossip.view.listed.size);
         expect(worksKnown(node)).toEqual(worksRunning(node));
       }
       for (const page of ["/status/", "/watched/", "/cluster/downloading/", "/list-dir/site"])
         statusPage(node, page);
       overviewOf(node, Object.keys(pathsAfter(node, "")));
-      effects += world.seen;
+      effects += world.effectCount;
       world.end();
-      expect([...node.links.conns.values()].filter(({ side }) => side === "accepted")).toEqual([]);
-      expect(node.watch.byConn.size + node.watch.paths.size + node.watch.images.size).toBe(0);
-      expect(node.serving.indexWaiters.size + node.publish.turns.size + node.publish.storing.size).toBe(0);
-      expect(node.catalog.promises).toBe(node.downloads.running.size);
-      world.take(world.rig.feed({ kind: "stop" }));
+      expect([...node.connections.conns.values()].filter(({ side }) => side === "accepted")).toEqual([]);
+      expect(node.receipts.byConn.size + node.receipts.paths.size + node.receipts.images.size).toBe(0);
+      expect(node.serving.indexWaiters.size + node.admission.queues.size + node.admission.storing.size).toBe(0);
+      expect(node.catalog.pendingUploads).toBe(node.downloads.running.size);
+      world.recordEffects(world.rig.feed({ kind: "stop" }));
     }),
     { numRuns: RUNS, examples: FAILED_ONCE.map((seed) => [seed]) },
   );

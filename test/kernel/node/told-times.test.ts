@@ -21,11 +21,11 @@ test("reads the modification times of a committed version from disk, and charges
   const rig = serving();
   expect(answers(rig.request(2, 1, QUESTION))).toEqual([]);
   expect(rig.pending.at(-1)?.request).toMatchObject({ kind: "list_times", image: IMAGE, from: 7 });
-  expect(rig.node.serving.credit.strangers).toBe(256 * 1024);
+  expect(rig.node.serving.credit.unlistedBytes).toBe(256 * 1024);
   expect(answers(rig.done("list_times", { kind: "bytes", bytes: DATA }))).toEqual([
     { type: "GetTimes", data: DATA },
   ]);
-  expect(rig.node.serving.credit.strangers).toBe(0);
+  expect(rig.node.serving.credit.unlistedBytes).toBe(0);
 });
 
 test("returns no times for another version, a path without an image, or a tree that cannot be read", () => {

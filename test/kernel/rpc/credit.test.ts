@@ -49,8 +49,8 @@ test("queues a request beyond the connection's window until a response has been 
 test("gives unlisted hosts a shared pool that is separate from the peers' pool", () => {
   const credit: Credit<string> = createCredit();
   let id = 1;
-  for (; credit.strangers < CREDIT_BYTES_MAX; id++)
-    for (let nth = 0; nth < CREDIT_ANSWERS_MAX && credit.strangers < CREDIT_BYTES_MAX; nth++)
+  for (; credit.unlistedBytes < CREDIT_BYTES_MAX; id++)
+    for (let nth = 0; nth < CREDIT_ANSWERS_MAX && credit.unlistedBytes < CREDIT_BYTES_MAX; nth++)
       begin(credit, conn(id), "stranger", "");
   expect(begin(credit, conn(id), "stranger", "stranger")).toBe("later");
   expect(begin(credit, conn(id + 1), "peer", "peer")).toBe("now");
@@ -131,11 +131,11 @@ test("keeps the pools equal to the bytes being read or unsent, and never queues 
           used[`${each.isPeer}`] +=
             each.reading * BLOCK_BYTES + each.unsent.reduce((sum, frame) => sum + frame, 0);
           expect(each.reading + each.unsent.length).toBeLessThanOrEqual(CREDIT_ANSWERS_MAX);
-          const isFull = (each.isPeer ? credit.peers : credit.strangers) >= CREDIT_BYTES_MAX;
+          const isFull = (each.isPeer ? credit.peerBytes : credit.unlistedBytes) >= CREDIT_BYTES_MAX;
           if (each.parked.length > 0)
             expect(isFull || each.reading + each.unsent.length === CREDIT_ANSWERS_MAX).toBe(true);
         }
-        expect([credit.peers, credit.strangers]).toEqual([used.true, used.false]);
+        expect([credit.peerBytes, credit.unlistedBytes]).toEqual([used.true, used.false]);
       }
     }),
   );

@@ -50,7 +50,7 @@ test("resumes a cursor at its file, or at the next file in index order if that o
 function readOf(isCached: boolean, isBusy: boolean, isInheriting = true): readonly string[] {
   const path = pathOf("a");
   const { node } = createRig({ limits: { scrubAfterMs: 0, scrubEveryMs: 1e9, scrubBlocks: 1 } });
-  if (isInheriting) node.chores.heirs.set(path, { stage: "next", inherited: null, ready: null });
+  if (isInheriting) node.gc.successors.set(path, { stage: "next", inherited: null, ready: null });
   const read: string[] = [];
   for (let round = 0; round < 14; round++) {
     const index = indexWith(isCached ? round : Math.floor(round / 3), `0 new ${99 - round}`, "a", "b");

@@ -121,9 +121,9 @@ export const COMMANDS: Readonly<Record<string, Command>> = {
       "",
     );
     const { scene, disk } = story;
-    scene.listen();
+    scene.processEffects();
     feed(scene, success(scene, scene.take("recover"), last, []));
-    while (scene.isOpen("adopt")) feed(scene, success(scene, scene.take("adopt"), {}, disk));
+    while (scene.hasAttempts("adopt")) feed(scene, success(scene, scene.take("adopt"), {}, disk));
     disk.length = 0;
   },
   config({ scene }, { words, options }) {
@@ -214,7 +214,7 @@ export const COMMANDS: Readonly<Record<string, Command>> = {
         : { type: "ReplaceDir", oldImage: given.oldImage, ...upload },
     );
     const before = scene.open.length;
-    scene.listen();
+    scene.processEffects();
     const [asked] =
       given.verify && scene.open[before]?.topic === "verify" ? scene.open.splice(before, 1) : [];
     if (asked !== undefined) feed(scene, success(scene, asked, {}, []));
@@ -265,9 +265,9 @@ export const COMMANDS: Readonly<Record<string, Command>> = {
     const { scene } = story;
     const baseDirs = { "/site": digestOf(options) };
     COMMANDS["gossip"]?.(story, { words: [peer], options: { baseDirs } }, "");
-    if (scene.isOpen("dial")) story.run("done dial");
+    if (scene.hasAttempts("dial")) story.run("done dial");
     for (const topic of ["GetBaseDir", "digest"])
-      while (scene.isOpen(topic)) feed(scene, success(scene, scene.take(topic), options, []));
+      while (scene.hasAttempts(topic)) feed(scene, success(scene, scene.take(topic), options, []));
   },
 
   // Commands that respond to the server's pending requests.
@@ -299,21 +299,21 @@ export const COMMANDS: Readonly<Record<string, Command>> = {
   wait({ scene }, { words: [time], options }) {
     const { step, until } = filled({ step: 1_000, until: null }, options);
     const ms = amountOf(time);
-    for (scene.waitedMs = 0; scene.waitedMs < ms && !scene.isOpen(until); ) {
+    for (scene.waitedMs = 0; scene.waitedMs < ms && !scene.hasAttempts(until); ) {
       const next = Math.min(step, ms - scene.waitedMs);
       scene.waitedMs += next;
       scene.rig.wait(next);
-      scene.listen();
-      if (scene.routine !== null && scene.waitedMs % scene.routine.everyMs === 0) scene.routine.run();
+      scene.processEffects();
+      if (scene.periodic !== null && scene.waitedMs % scene.periodic.everyMs === 0) scene.periodic.run();
     }
     scene.waitedMs = null;
-    if (until !== null && !scene.isOpen(until))
+    if (until !== null && !scene.hasAttempts(until))
       throw new Error(`the server has not asked for ${String(until)} in that time`);
   },
   skip: bare(({ run }, { words: [ms] }) => run(`wait ${String(ms)} step=${String(ms)}`)),
   clock: bare(({ scene }, { words: [ms] }) => scene.rig.setClock(amountOf(ms))),
   every: bare(({ scene, run }, { words: [everyMs] }, body) => {
-    scene.routine = body === "" ? null : { everyMs: amountOf(everyMs), run: () => run(body) };
+    scene.periodic = body === "" ? null : { everyMs: amountOf(everyMs), run: () => run(body) };
   }),
   repeat: bare(({ run }, { words: [times] }, body) => {
     for (let nth = 1; nth <= amountOf(times); nth++) run(body.replaceAll("%", String(nth)));
@@ -334,11 +334,11 @@ export const COMMANDS: Readonly<Record<string, Command>> = {
     const open = scene.open.filter(({ topic, effect }) =>
       topics.length === 0 ? effect.kind === "disk" : topics.includes(topic),
     );
-    scene.say(`open: ${open.map((each) => scene.lineOf(each).replace("disk ", "")).join(", ") || "nothing"}`);
+    scene.output(`open: ${open.map((each) => scene.lineOf(each).replace("disk ", "")).join(", ") || "nothing"}`);
   }),
   count: bare(({ scene }, { words: [topic] }) => {
     const name = topicOf(topic);
-    scene.say(`${name}: ${scene.counts.get(name) ?? 0} so far`);
+    scene.output(`${name}: ${scene.counts.get(name) ?? 0} so far`);
   }),
   page: bare(({ scene }, { words: [path, ...members] }) => {
     const { node } = scene.rig;
@@ -346,7 +346,7 @@ export const COMMANDS: Readonly<Record<string, Command>> = {
     const shown = members.map(
       (member) => `${String(member)}=${scene.print(pick(page, String(member).split(".")))}`,
     );
-    scene.say(`${String(path)} ${shown.join(" ") || scene.print(page)}`);
+    scene.output(`${String(path)} ${shown.join(" ") || scene.print(page)}`);
   }),
 };
 
@@ -360,7 +360,7 @@ function bare(command: Command): Command {
 
 function feed(scene: Scene, event: Event): void {
   scene.rig.feed(event);
-  scene.listen();
+  scene.processEffects();
 }
 
 function amountOf(word: unknown): number {

@@ -88,7 +88,7 @@ export function player(...commands: readonly string[]): Story {
       if (typeof lost === "string" && !SHOWS.includes(name))
         throw new Error(`a ; is missing before "${lost}"`);
       command(story, given, end === ":" ? rest.trim() : "");
-      scene?.listen();
+      scene?.processEffects();
     }
     if (end === ";") run(rest);
   }

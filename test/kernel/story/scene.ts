@@ -15,7 +15,7 @@ export class Scene {
   /** Automatic responses by topic, as set by `always`. */
   readonly always = new Map<string, () => void>();
   /** Commands that run periodically while time passes, as set by `every`. */
-  routine: { readonly everyMs: number; readonly run: () => void } | null = null;
+  periodic: { readonly everyMs: number; readonly run: () => void } | null = null;
   /** Time elapsed in the current `wait`, or null outside one. */
   waitedMs: number | null = null;
   /** Connections by name, such as `c2` for a client or `n1` for a peer that the server dialled. */
@@ -40,7 +40,7 @@ export class Scene {
     this.#lines = lines;
   }
 
-  say(line: string): void {
+  output(line: string): void {
     this.#lines.push(this.waitedMs === null ? line : `after ${printTime(this.waitedMs)}: ${line}`);
   }
 
@@ -49,7 +49,7 @@ export class Scene {
   }
 
   /** Processes the effects since the last call, and sends any automatic responses. */
-  listen(): void {
+  processEffects(): void {
     for (const effect of this.rig.all.splice(0)) {
       // Skip unwatched gossip, which makes up most effects and is slow to decode.
       if (effect.kind === "send_datagram" && !PACKETS.some((topic) => this.watched.has(topic))) continue;
@@ -60,14 +60,14 @@ export class Scene {
       if (isQuestion && said.topic !== "save_time") this.open.push(said);
       if (effect.kind === "dial") this.conns.set(this.#nameOf(effect.address), effect.conn);
       if (said.topic === "put_promise" || said.topic === "remove") this.#nameStage(said.fields);
-      if (this.watched.has(said.topic) || this.watched.has(groupOf(said))) this.say(this.lineOf(said));
+      if (this.watched.has(said.topic) || this.watched.has(groupOf(said))) this.output(this.lineOf(said));
     }
     this.rig.pending.length = 0;
     if (this.watched.has("problems")) this.#compareProblems();
     const due = this.open.find(({ topic }) => this.always.has(topic));
     if (due === undefined) return;
     this.always.get(due.topic)?.();
-    this.listen();
+    this.processEffects();
   }
 
   /** Removes and returns the oldest pending request of a topic, so that the caller can respond to it. */
@@ -79,7 +79,7 @@ export class Scene {
     );
   }
 
-  isOpen(topic: unknown): boolean {
+  hasAttempts(topic: unknown): boolean {
     return this.open.some((each) => each.topic === topic);
   }
 
@@ -91,7 +91,7 @@ export class Scene {
     const members = (this.watched.get(said.topic) ?? []).map((name) =>
       said.fields[name] === undefined ? `(no ${name})` : `${name}=${this.print(said.fields[name])}`,
     );
-    return [said.head, ...subject, ...members].join(" ");
+    return [said.prefix, ...subject, ...members].join(" ");
   }
 
   #nameOf(other: number | string): string {
@@ -109,10 +109,10 @@ export class Scene {
   #compareProblems(): void {
     const hasText = this.watched.get("problems")?.includes("what");
     const now = new Map(problemRows(this.rig.node).map(({ about, what }) => [about, what]));
-    for (const about of this.#problems.keys()) if (!now.has(about)) this.say(`problem over: ${about}`);
+    for (const about of this.#problems.keys()) if (!now.has(about)) this.output(`problem over: ${about}`);
     for (const [about, what] of now) {
-      if (hasText && this.#problems.get(about) !== what) this.say(`problem: ${about}: ${what}`);
-      else if (!this.#problems.has(about)) this.say(`problem: ${about}`);
+      if (hasText && this.#problems.get(about) !== what) this.output(`problem: ${about}: ${what}`);
+      else if (!this.#problems.has(about)) this.output(`problem: ${about}`);
     }
     this.#problems = now;
   }

@@ -10,7 +10,7 @@ import type { Fields } from "./notation.ts";
 /** An effect with its payload decoded. `id` is the RPC ID if the effect is a request, or a response to an upload. */
 export type Said = {
   readonly topic: string;
-  readonly head: string;
+  readonly prefix: string;
   readonly fields: Fields;
   readonly effect: Effect;
   readonly id?: number;
@@ -127,7 +127,7 @@ export function groupOf({ topic, effect }: Said): string {
  * @param nameOf Returns the story's name for a connection or an address.
  */
 export function saidBy(effect: Effect, nameOf: (other: number | string) => string): Said {
-  const said = (topic: string, head: string, fields: Fields): Said => ({ topic, head, fields, effect });
+  const said = (topic: string, head: string, fields: Fields): Said => ({ topic, prefix: head, fields, effect });
   switch (effect.kind) {
     case "disk":
       return said(effect.request.kind, `disk ${effect.request.kind}`, effect.request);

@@ -34,14 +34,14 @@ test("challenges an authenticated incarnation again when it sends from another a
   peer.prove();
   const effects = peer.send({ from: 2 });
   expect(sealedTo(effects, 2).map(({ ask }) => ask !== null)).toEqual([true]);
-  expect(rig.node.gossip.view.listed.get(addressOf(2))?.occupant).toBeNull();
+  expect(rig.node.gossip.view.listed.get(addressOf(2))?.currentPeer).toBeNull();
 });
 
 test("accepts each sequence number once, even out of order", () => {
   const rig = serverIn("closed");
   const peer = peerOf(rig, 1);
   peer.prove(); // This uses sequence numbers 1 and 2.
-  const { refused } = rig.node.trust;
+  const { refused } = rig.node.auth;
   const repeated = (count: number): boolean => {
     const before = refused.repeated;
     peer.send({ count });
@@ -58,7 +58,7 @@ test("rejects a replayed datagram that predates the challenge response", () => {
   const [reply] = sealedTo(peer.send({ count: 50 }), 1);
   peer.send({ count: 51, answer: reply?.ask as string, message: null });
   peer.send({ count: 49 });
-  expect(rig.node.trust.refused.repeated).toBe(1);
+  expect(rig.node.auth.refused.repeated).toBe(1);
   expect(isHeard(rig, 1)).toBe(false);
 });
 
@@ -68,7 +68,7 @@ test("responds to a challenge in a late datagram, which the peer's own response 
   peer.prove(); // This uses sequence numbers 1 and 2.
   const replies = sealedTo(peer.send({ count: 1, ask: "22".repeat(8) }), 1);
   expect(replies.map(({ ask, answer }) => [ask, answer])).toEqual([[null, "22".repeat(8)]]);
-  expect(rig.node.trust.refused.repeated).toBe(1);
+  expect(rig.node.auth.refused.repeated).toBe(1);
 });
 
 test("does not respond to its own challenge when it is reflected back", () => {
@@ -84,7 +84,7 @@ test("ignores a datagram that is addressed to another server", () => {
   peer.prove();
   peer.send({ receiver: "ff".repeat(16) as MachineId });
   expect(isHeard(rig, 1)).toBe(false);
-  expect(rig.node.trust.refused.misdirected).toBe(1);
+  expect(rig.node.auth.refused.misdirected).toBe(1);
   peer.send({ receiver: rig.node.config.machine });
   expect(isHeard(rig, 1)).toBe(true);
   const [envelope] = sealedTo(rig.wait(1_000), 1);
@@ -155,7 +155,7 @@ test("uses plaintext with a peer in mixed mode until it authenticates, and only 
   const after = sentTo(1);
   expect(after.length).toBeGreaterThan(0);
   for (const { sealed } of after) expect(sealed).toBe(true);
-  const { refused } = rig.node.trust;
+  const { refused } = rig.node.auth;
   rig.gossip(1, NOTHING);
   expect(refused.plain).toBe(1);
   rig.gossip(2, NOTHING);

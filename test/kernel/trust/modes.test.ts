@@ -24,7 +24,7 @@ function newServer(): Rig {
  * Responds to the pending requests for a peer's mode; a null `mode` makes them fail. Returns false if none was pending.
  */
 function answer(rig: Rig, peer: number, mode: KeyedMode | null, run = "other"): boolean {
-  const { waiting } = rig.node.life.operations;
+  const { waiting } = rig.node.runtime.operations;
   const body = mode === null ? null : new TextEncoder().encode(JSON.stringify({ run, security: { mode } }));
   const open = rig.all.flatMap((each) =>
     each.kind === "http_get" && each.address === addressOf(peer) && waiting.get(each.op)?.kind === "mode"
@@ -118,7 +118,7 @@ test("a new server settles on mixed mode once every listed peer has authenticate
 
 test("a new server ignores its own status page when choosing a mode", () => {
   const rig = newServer();
-  for (const peer of [1, 2]) answer(rig, peer, "mixed", rig.node.peers.run);
+  for (const peer of [1, 2]) answer(rig, peer, "mixed", rig.node.membership.incarnationId);
   rig.wait(1_500);
   expect(settledIn(rig)).toEqual([]);
 });

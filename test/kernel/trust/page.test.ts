@@ -156,9 +156,9 @@ test("ignores a peer that reverts to plaintext until a reload, and explains this
   const peers = [peerOf(rig, 1), peerOf(rig, 2)] as const;
   for (const peer of peers) peer.prove();
   const isHeard = () => {
-    const before = rig.node.trust.refused.plain;
+    const before = rig.node.auth.refused.plain;
     rig.gossip(1, NOTHING);
-    return rig.node.trust.refused.plain === before;
+    return rig.node.auth.refused.plain === before;
   };
   pass(rig, 7, () => {
     rig.gossip(1, NOTHING);

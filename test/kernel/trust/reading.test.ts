@@ -256,5 +256,5 @@ test("accepts an upload without read access, and reveals no hosts and watches no
       response: { type: "AppendDir", accepted: false, reason: "signature_mismatch", hosts: new Map() },
     },
   ]);
-  expect([...rig.node.watch.paths.keys()]).toEqual(["/secret/b"]);
+  expect([...rig.node.receipts.paths.keys()]).toEqual(["/secret/b"]);
 });

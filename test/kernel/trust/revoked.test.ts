@@ -37,7 +37,7 @@ function accept(rig: Rig, conn: number, proof: Proof): readonly Effect[] {
 /** Starts dialling a peer, and returns a function that completes the handshake. */
 function dial(rig: Rig, peer: number): (proof: Proof) => readonly Effect[] {
   const address = addressOf(peer);
-  const conn = connectionTo(rig.node.links, address, rig.now().mono, []) as ConnId;
+  const conn = connectionTo(rig.node.connections, address, rig.now().mono, []) as ConnId;
   return (proof) => rig.feed({ kind: "conn_open", conn, address, side: "dialled", proof });
 }
 

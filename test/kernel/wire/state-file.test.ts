@@ -65,7 +65,7 @@ test.each([
   const written = encodeState(PATH, state.value, promise);
   expect(decodeStateFile(written)).toEqual({
     ok: true,
-    value: { state: state.value, promise, path: PATH, canary: null },
+    value: { state: state.value, pending: promise, path: PATH, canary: null },
   });
   let unseen = 0;
   for (let bit = 0; bit < written.length * 8; bit++) {
@@ -74,7 +74,7 @@ test.each([
     const file = decodeStateFile(changed);
     if (!file.ok) continue;
     const { path, ...rest } = file.value;
-    expect(rest).toEqual({ state: state.value, promise, canary: null });
+    expect(rest).toEqual({ state: state.value, pending: promise, canary: null });
     // The caller detects a changed path, since it knows the file's location.
     if (path === null || path === PATH) unseen += 1;
   }

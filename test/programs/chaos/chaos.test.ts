@@ -56,7 +56,7 @@ const PATH = "/site/x";
 function judge(): Judge {
   const out = new Judge();
   const all = new Map(([1, 2, 3, 4, 5] as const).map((each) => [each, 150] as const));
-  out.begin({ path: PATH, image: OLD, from: 100, to: 110, accepted: true, received: all });
+  out.addUpload({ path: PATH, image: OLD, from: 100, to: 110, accepted: true, received: all });
   const young: Uploaded = {
     path: PATH,
     image: YOUNG,
@@ -65,27 +65,27 @@ function judge(): Judge {
     accepted: true,
     received: new Map([[1, 250]]),
   };
-  out.begin(young);
+  out.addUpload(young);
   return out;
 }
 
 function look(own: Partial<SeenPath>, more: Partial<Look> = {}, wrong: readonly string[] = []): Look {
   const seen = { paths: { [PATH]: { ...NOTHING, ...own } }, wrong, left: [] };
-  return { server: 1, at: 300, seen, names: ["x"], beside: ["db", "site"], ...more };
+  return { server: 1, at: 300, seen, names: ["x"], rootEntries: ["db", "site"], ...more };
 }
 
 const has = (image: string, signed: Record<string, number> = {}) => ({ tree: image, state: image, signed });
 
 describe("the disk checker", () => {
   test("accepts a disk that has the confirmed version or a newer one", () => {
-    expect(judge().judge(look(has(YOUNG)))).toEqual([]);
-    expect(judge().judge(look(has(OLD), { server: 2 }))).toEqual([]);
-    expect(judge().judge(look(has(YOUNG), { server: 2 }))).toEqual([]);
+    expect(judge().check(look(has(YOUNG)))).toEqual([]);
+    expect(judge().check(look(has(OLD), { server: 2 }))).toEqual([]);
+    expect(judge().check(look(has(YOUNG), { server: 2 }))).toEqual([]);
     // This snapshot predates the confirmation of the second upload.
-    expect(judge().judge(look(has(OLD), { at: 240 }))).toEqual([]);
+    expect(judge().check(look(has(OLD), { at: 240 }))).toEqual([]);
     // This snapshot falls between the atomic switch and the write of the state file.
-    expect(judge().judge(look({ tree: YOUNG, state: OLD, promised: YOUNG }))).toEqual([]);
-    expect(judge().judge(look({}, { at: 120, names: [".tmp.x.1"] }))).toEqual([]);
+    expect(judge().check(look({ tree: YOUNG, state: OLD, promised: YOUNG }))).toEqual([]);
+    expect(judge().check(look({}, { at: 120, names: [".tmp.x.1"] }))).toEqual([]);
   });
 
   test.each([
@@ -108,47 +108,47 @@ describe("the disk checker", () => {
     ],
     [
       "an unexpected file in the root of the disk",
-      look(has(YOUNG), { beside: ["db", "site", "y"] }),
+      look(has(YOUNG), { rootEntries: ["db", "site", "y"] }),
       "foreign: y",
     ],
     ["a corrupted state file", look(has(YOUNG), {}, ["x.state: short"]), "x.state: short"],
   ])("detects %s", (_, seen, says) => {
-    expect(judge().judge(seen)).toEqual([expect.stringContaining(says)]);
+    expect(judge().check(seen)).toEqual([expect.stringContaining(says)]);
   });
 
   test("detects the rollback of an unconfirmed version, unless a power cut explains it", () => {
     const one = judge();
-    expect(one.judge(look(has(YOUNG), { server: 2 }))).toEqual([]);
-    expect(one.judge(look(has(OLD), { server: 2 }))).toEqual([expect.stringContaining("rolled back")]);
+    expect(one.check(look(has(YOUNG), { server: 2 }))).toEqual([]);
+    expect(one.check(look(has(OLD), { server: 2 }))).toEqual([expect.stringContaining("rolled back")]);
     const other = judge();
-    expect(other.judge(look(has(YOUNG), { server: 2 }))).toEqual([]);
+    expect(other.check(look(has(YOUNG), { server: 2 }))).toEqual([]);
     other.powerCut(2);
-    expect(other.judge(look(has(OLD), { server: 2 }))).toEqual([]);
+    expect(other.check(look(has(OLD), { server: 2 }))).toEqual([]);
   });
 
   test("orders versions by their signature timestamps when the disks show them", () => {
     const one = judge();
     // This upload overlaps the second one by the clients' clocks, so only the signature timestamps can order them.
-    one.begin({ path: PATH, image: OTHER, from: 190, to: 220, accepted: true, received: new Map() });
-    expect(one.judge(look({ tree: OTHER, state: OTHER }))).toEqual([]);
+    one.addUpload({ path: PATH, image: OTHER, from: 190, to: 220, accepted: true, received: new Map() });
+    expect(one.check(look({ tree: OTHER, state: OTHER }))).toEqual([]);
     const signed = { [OTHER]: 205, [YOUNG]: 206 };
-    expect(one.judge(look(has(OTHER, signed)))).toEqual([expect.stringContaining("older than bbbbbbbb")]);
+    expect(one.check(look(has(OTHER, signed)))).toEqual([expect.stringContaining("older than bbbbbbbb")]);
   });
 
   test("requires all servers to converge on the newest version with no pending uploads or leftovers", () => {
     const one = judge();
     const alike = [look(has(YOUNG)), look(has(YOUNG), { server: 2 })];
-    expect(one.unlike(alike)).toEqual([]);
-    expect(one.notTheWinner(alike)).toEqual([]);
-    expect(one.unlike([look(has(YOUNG)), look(has(OLD), { server: 2 })])).toEqual([
+    expect(one.findDivergence(alike)).toEqual([]);
+    expect(one.findStaleVersions(alike)).toEqual([]);
+    expect(one.findDivergence([look(has(YOUNG)), look(has(OLD), { server: 2 })])).toEqual([
       `${PATH}: bbbbbbbb aaaaaaaa`,
     ]);
-    expect(one.unlike([look({ ...has(YOUNG), promised: OTHER })])).toEqual([`${PATH}: promised on 1`]);
+    expect(one.findDivergence([look({ ...has(YOUNG), promised: OTHER })])).toEqual([`${PATH}: promised on 1`]);
     const left = look(has(YOUNG));
-    expect(one.unlike([{ ...left, seen: { ...left.seen, left: [".tmp.x"] } }])).toEqual([
+    expect(one.findDivergence([{ ...left, seen: { ...left.seen, left: [".tmp.x"] } }])).toEqual([
       "server 1: left over: .tmp.x",
     ]);
-    expect(one.notTheWinner([look(has(OLD)), look(has(OLD), { server: 2 })])).toEqual([
+    expect(one.findStaleVersions([look(has(OLD)), look(has(OLD), { server: 2 })])).toEqual([
       `${PATH}: aaaaaaaa is everywhere, and bbbbbbbb is newer`,
     ]);
   });

@@ -43,13 +43,13 @@ export async function makeField(
   const judge = new Judge();
   const servers = SERVERS.map((number): ChaosServer => {
     const server: ChaosServer = new ChaosServer(number, lines, folder, keys.public, {
-      ended(what) {
+      onUnexpectedExit(what) {
         // A server may fail to start on a full disk. Any other unrequested exit is a violation.
-        if (server.isFull) say(what);
+        if (server.needsSweep) say(what);
         else blame(what);
         setTimeout(() => void server.start().catch((error: unknown) => blame(String(error))), 1_000);
       },
-      stuck: blame,
+      onStopTimeout: blame,
     });
     return server;
   });
@@ -73,7 +73,7 @@ export async function makeField(
     rmSync(folder, { recursive: true });
   };
   await Promise.all(servers.map((each) => each.start()));
-  return { servers, lines, judge, hostile: { peer, stranger }, attacks, uploads, busy: new Map() };
+  return { servers, network: lines, checker: judge, attackers: { peer, stranger }, attacks, uploads, busy: new Map() };
 }
 
 /** Starts an attacker process in its own network namespace, and records the results that it prints. */
@@ -84,7 +84,7 @@ function spawnHostile(
   attacks: Attacks,
   blame: (what: string) => void,
 ): ChildProcess {
-  const [command = "", ...first] = lines.under(HOSTILE[from]);
+  const [command = "", ...first] = lines.namespacePrefix(HOSTILE[from]);
   const file = fileURLToPath(new URL("./hostile.ts", import.meta.url));
   const words = [...process.execArgv, file, lines.addressOf(HOSTILE[from]), String(lines.port)];
   const child = spawn(command, [...first, process.execPath, ...words], {
@@ -104,7 +104,7 @@ function spawnHostile(
 }
 
 /** Waits for the running attacks to finish, then shuts down the servers. */
-export async function close({ servers, hostile }: Whole): Promise<void> {
+export async function close({ servers, attackers: hostile }: Whole): Promise<void> {
   await Promise.all(
     Object.values(hostile).map(async (each) => {
       const ended = once(each, "close");

@@ -123,8 +123,8 @@ async function forge(target: string, until: number): Promise<Sent> {
     for (const { path, image } of captured.values()) {
       const forged = forgeries(path, image);
       for (const message of forged) {
-        await datagrams.say(target, OWN, message);
-        await datagrams.say(target, aServer(), message);
+        await datagrams.sendGossip(target, OWN, message);
+        await datagrams.sendGossip(target, aServer(), message);
       }
       tries += 2 * forged.length;
       await pause(PAUSE_MS);
@@ -132,7 +132,7 @@ async function forge(target: string, until: number): Promise<Sent> {
     }
   }
   for (let left = 3; left > 0; left--, tries++) {
-    await datagrams.say(target, OWN, baseDirs());
+    await datagrams.sendGossip(target, OWN, baseDirs());
     await pause(PAUSE_MS);
   }
   const peers = await textOf(target, "/peers/");
@@ -147,9 +147,9 @@ async function lie(target: string, until: number): Promise<Sent> {
   const liar = await Link.to(target, port, lies);
   const images = [...captured.values()].map(({ image }) => image);
   for (const image of [...images, randomBytes(32).toString("hex")]) liar.announce(image);
-  const heard = await liar.heard();
+  const heard = await liar.barrier();
   await pause(Math.max(0, until - performance.now()));
-  const asked = liar.asked.length;
+  const asked = liar.requests.length;
   liar.close();
   return { tries: images.length + 1, seen: { [heard ?? "unheard"]: heard === null ? 0 : 1, asked } };
 }

@@ -29,7 +29,7 @@ export type Look = {
   /** Entries of the image directory. */
   readonly names: readonly string[];
   /** Entries in the root of the server's disk. */
-  readonly beside: readonly string[];
+  readonly rootEntries: readonly string[];
 };
 
 const NOT_ITS_OWN = /^(db|site|lost\+found|ballast)$/;
@@ -41,7 +41,7 @@ export class Judge {
   readonly #signed = new Map<string, number>();
   readonly #last = new Map<string, string>();
 
-  begin(upload: Uploaded): void {
+  addUpload(upload: Uploaded): void {
     this.#uploads.push(upload);
     this.#paths.add(upload.path);
   }
@@ -52,7 +52,7 @@ export class Judge {
   }
 
   /** Returns a description of each violation in one disk snapshot. */
-  judge({ server, at, seen, names, beside }: Look): readonly string[] {
+  check({ server, at, seen, names, rootEntries: beside }: Look): readonly string[] {
     const out = seen.wrong.map((each) => `server ${server}: ${each}`);
     for (const { signed } of Object.values(seen.paths))
       for (const [image, time] of Object.entries(signed)) this.#signed.set(image, time);
@@ -74,7 +74,7 @@ export class Judge {
    * Returns the reasons why the servers have not converged: different trees, pending uploads or leftovers. Returns an
    * empty list once they have.
    */
-  unlike(looks: readonly Look[]): readonly string[] {
+  findDivergence(looks: readonly Look[]): readonly string[] {
     const out: string[] = [];
     for (const path of this.#paths) {
       const trees = looks.map(({ seen }) => (seen.paths[path] ?? NOTHING).tree);
@@ -89,7 +89,7 @@ export class Judge {
   }
 
   /** For converged servers, reports each path whose version is older than a confirmed upload. */
-  notTheWinner(looks: readonly Look[]): readonly string[] {
+  findStaleVersions(looks: readonly Look[]): readonly string[] {
     const out: string[] = [];
     for (const path of this.#paths) {
       const tree = looks[0]?.seen.paths[path]?.tree ?? null;
@@ -101,7 +101,7 @@ export class Judge {
     return out;
   }
 
-  figures(): {
+  uploadCounts(): {
     readonly uploads: number;
     readonly accepted: number;
     readonly received: number;

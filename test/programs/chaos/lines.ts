@@ -35,7 +35,7 @@ export class Lines {
    * Returns a command prefix that enters a host's network namespace. Unlike `ip netns exec`, `nsenter` does not keep
    * mounts alive.
    */
-  under(node: number): readonly string[] {
+  namespacePrefix(node: number): readonly string[] {
     return ["nsenter", `--net=/run/netns/${this.#nameOf(node)}`];
   }
 
@@ -46,7 +46,7 @@ export class Lines {
     if (count === 1) this.#neighbour(line, "replace", ["lladdr", NOWHERE, "nud", "permanent"]);
   }
 
-  mend(line: Line): void {
+  restore(line: Line): void {
     const count = (this.#cuts.get(String(line)) ?? 0) - 1;
     this.#cuts.set(String(line), count);
     if (count === 0) this.#neighbour(line, "del", []);
@@ -66,7 +66,7 @@ export class Lines {
   }
 
   #nameOf(node: number): string {
-    const name = this.#namespaces.under(node)[3];
+    const name = this.#namespaces.commandPrefix(node)[3];
     if (name === undefined) throw new Error(`node ${node} has no namespace`);
     return name;
   }

@@ -25,7 +25,7 @@ export function plantIn(images: string, plant: Plant, uploads: Uploads): void {
       return;
     case "rollback": {
       // Restore the first image that was uploaded to this path, which has long been replaced.
-      const first = uploads.first.get(`/site/${name}`);
+      const first = uploads.firstTrees.get(`/site/${name}`);
       if (first === undefined) throw new Error(`nothing was ever uploaded to ${name}`);
       rmSync(path, { recursive: true });
       cpSync(first, path, { recursive: true });

@@ -13,7 +13,7 @@ export type Summary = {
   readonly minutes: number;
   readonly faults: readonly Fault[];
   readonly attacks: Readonly<Record<string, AttackCount>>;
-  readonly figures: ReturnType<Judge["figures"]>;
+  readonly figures: ReturnType<Judge["uploadCounts"]>;
   /** Confirmed uploads per minute before the first fault. */
   readonly before: number;
   /** Number of uploads started in each minute. */

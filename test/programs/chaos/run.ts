@@ -36,16 +36,16 @@ export async function runChaos(
     say(`WRONG: ${what}`);
   };
   const field = await makeField(folder, seed, blame, say);
-  const { servers, judge, uploads } = field;
+  const { servers, checker: judge, uploads } = field;
   const totalMs = minutes * MINUTE_MS;
   const quietMs = Math.min(QUIET_MS, totalMs / LOOKS_MIN);
   const faults = planFaults(seed, quietMs, totalMs);
   const start = Date.now();
   let looks = 0;
   const lookAt = async (server: ChaosServer, before?: () => void): Promise<Look> => {
-    const look = await server.look(before);
+    const look = await server.snapshot(before);
     looks += 1;
-    for (const what of judge.judge(look)) blame(what);
+    for (const what of judge.check(look)) blame(what);
     return look;
   };
   const lookAll = async (): Promise<readonly Look[]> => {
@@ -54,7 +54,7 @@ export async function runChaos(
     return out;
   };
 
-  const uploading = setInterval(() => uploads.beginSome(), UPLOAD_EVERY_MS);
+  const uploading = setInterval(() => uploads.startRandomUploads(), UPLOAD_EVERY_MS);
   const troubles = faults.map((fault) =>
     trouble(field, fault, start, say).catch((error: unknown) =>
       blame(`${fault.kind} could not be done: ${error instanceof Error ? error.message : String(error)}`),
@@ -69,20 +69,20 @@ export async function runChaos(
       const plants = plant !== null && isMiddle && at === spoiled;
       await lookAt(each, plants ? () => plantIn(each.images, plant, uploads) : undefined);
     }
-    say(`minute ${((Date.now() - start) / MINUTE_MS).toFixed(1)}: ${JSON.stringify(judge.figures())}`);
+    say(`minute ${((Date.now() - start) / MINUTE_MS).toFixed(1)}: ${JSON.stringify(judge.uploadCounts())}`);
   }
   clearInterval(uploading);
   await Promise.all(troubles);
   while (uploads.running > 0) await pause(100);
-  const figures = judge.figures();
+  const figures = judge.uploadCounts();
   const mended = Date.now();
   await settle(field, lookAll, blame);
   const settledMs = Date.now() - mended;
   await uploadLast(field, lookAll, blame, seed);
   const mebibytes = servers.map((each) => each.mebibytes);
   if (Math.max(...mebibytes) > MEBIBYTES_MAX) blame(`a server had ${Math.max(...mebibytes)} MiB`);
-  const perMinute = rates(uploads.begun, start, totalMs);
-  const before = Math.floor((uploads.done.filter((at) => at < start + quietMs).length * MINUTE_MS) / quietMs);
+  const perMinute = rates(uploads.startTimes, start, totalMs);
+  const before = Math.floor((uploads.confirmedTimes.filter((at) => at < start + quietMs).length * MINUTE_MS) / quietMs);
   if (before < UPLOADS_A_MINUTE) blame(`${before} uploads a minute before the first fault: no run to count`);
   if (Math.min(...perMinute) < UPLOADS_A_MINUTE) blame(`only ${Math.min(...perMinute)} uploads in a minute`);
   await close(field);
@@ -116,16 +116,16 @@ async function trouble(
 }
 
 async function settle(
-  { judge }: Whole,
+  { checker: judge }: Whole,
   lookAll: () => Promise<readonly Look[]>,
   blame: (what: string) => void,
 ): Promise<readonly Look[]> {
   const deadline = Date.now() + SETTLE_MS_MAX;
   for (;;) {
     const looks = await lookAll();
-    const unlike = judge.unlike(looks);
+    const unlike = judge.findDivergence(looks);
     if (unlike.length === 0) {
-      for (const what of judge.notTheWinner(looks)) blame(what);
+      for (const what of judge.findStaleVersions(looks)) blame(what);
       return looks;
     }
     if (Date.now() > deadline) {

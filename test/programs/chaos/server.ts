@@ -30,9 +30,9 @@ const FILL = 'head -c 1G /dev/zero >"$1"; sync -f "$1"';
 
 export type Told = {
   /** Called when the server exits without having been stopped. */
-  ended(what: string): void;
+  onUnexpectedExit(what: string): void;
   /** Called when the server did not exit after SIGTERM and had to be killed. */
-  stuck(what: string): void;
+  onStopTimeout(what: string): void;
 };
 
 export class ChaosServer {
@@ -85,7 +85,7 @@ export class ChaosServer {
       port: this.#network.port,
       number: this.number,
     });
-    const words = [...this.#network.under(this.number), ...command];
+    const words = [...this.#network.namespacePrefix(this.number), ...command];
     const running = start([...words, "--override-clock", join(this.#directory, "clock")], { group: true });
     this.#running = running;
     this.#upSince = Date.now();
@@ -94,7 +94,7 @@ export class ChaosServer {
       // Save the log, because the directory is preserved after a failed run.
       if (existsSync(this.#directory)) appendFileSync(join(this.#directory, "log"), running.log());
       if (!this.#stopRequested)
-        this.#callbacks.ended(`server ${this.number} ended with ${running.end()}: ${lastLineOf(running)}`);
+        this.#callbacks.onUnexpectedExit(`server ${this.number} ended with ${running.end()}: ${lastLineOf(running)}`);
     });
     await listens(running, START_MS_MAX);
   }
@@ -109,14 +109,14 @@ export class ChaosServer {
     if (doing === null) return void (await running.ended);
     const what = `server ${this.number} ${doing}; ${lastLineOf(running)}`;
     if (signal === "SIGKILL") throw new Error(what);
-    this.#callbacks.stuck(what);
+    this.#callbacks.onStopTimeout(what);
     await this.stop("SIGKILL");
   }
 
   async cutPower(journal: Journal): Promise<void> {
     await this.stop("SIGKILL");
     this.#disk.cut(journal);
-    this.makeRoom(); // The power cut may have undone an earlier deletion of the ballast file.
+    this.freeDisk(); // The power cut may have undone an earlier deletion of the ballast file.
   }
 
   pause(): void {
@@ -124,19 +124,19 @@ export class ChaosServer {
     this.#running?.signal("SIGSTOP");
   }
 
-  goOn(): void {
+  resume(): void {
     this.#paused = false;
     this.#upSince = Date.now();
     this.#running?.signal("SIGCONT");
   }
 
   /** Fills the disk completely, including the blocks reserved for root. */
-  fill(): void {
+  fillDisk(): void {
     this.#full = true;
     spawnSync("sh", ["-c", FILL, "sh", this.#ballast()]);
   }
 
-  makeRoom(): void {
+  freeDisk(): void {
     this.#full = false;
     rmSync(this.#ballast(), { force: true });
   }
@@ -146,7 +146,7 @@ export class ChaosServer {
     return this.#upSince;
   }
 
-  get isFull(): boolean {
+  get needsSweep(): boolean {
     return this.#full;
   }
 
@@ -158,7 +158,7 @@ export class ChaosServer {
    * Suspends the server and takes a snapshot of its disk. `before` runs while the server is suspended, and may modify
    * the disk.
    */
-  async look(before: () => void = () => undefined): Promise<Look> {
+  async snapshot(before: () => void = () => undefined): Promise<Look> {
     const running = this.#running;
     running?.signal("SIGSTOP");
     try {
@@ -168,7 +168,7 @@ export class ChaosServer {
       const at = Date.now();
       const { root } = this.#disk;
       const beside = readdirSync(root);
-      return { server: this.number, at, seen: check(root), names: readdirSync(this.images), beside };
+      return { server: this.number, at, seen: check(root), names: readdirSync(this.images), rootEntries: beside };
     } finally {
       if (!this.#paused) running?.signal("SIGCONT");
     }

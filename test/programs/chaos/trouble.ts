@@ -8,23 +8,23 @@ import type { ChaosServer } from "./server.ts";
 
 export type Field = {
   readonly servers: readonly ChaosServer[];
-  readonly lines: Lines;
-  readonly judge: Judge;
-  readonly hostile: Readonly<Record<From, ChildProcess>>;
+  readonly network: Lines;
+  readonly checker: Judge;
+  readonly attackers: Readonly<Record<From, ChildProcess>>;
 };
 
 type FaultOf<Kind> = Extract<Fault, { readonly kind: Kind }>;
 
 /** Injects a fault, and returns a function that reverts it. */
 export async function begin(field: Field, fault: Fault): Promise<() => void | Promise<void>> {
-  const { lines, hostile } = field;
+  const { network: lines, attackers: hostile } = field;
   switch (fault.kind) {
     case "one_way":
     case "cut":
     case "partition":
       for (const line of fault.lines) lines.cut(line);
       return () => {
-        for (const line of fault.lines) lines.mend(line);
+        for (const line of fault.lines) lines.restore(line);
       };
     case "hostile":
       hostile[fault.from].stdin?.write(`${fault.attack} ${lines.addressOf(fault.server)} ${fault.forMs}\n`);
@@ -35,7 +35,7 @@ export async function begin(field: Field, fault: Fault): Promise<() => void | Pr
 }
 
 async function beginAt(
-  { lines, judge }: Field,
+  { network: lines, checker: judge }: Field,
   server: ChaosServer,
   { kind, sizeMs, journal }: FaultOf<ServerFault>,
 ): Promise<() => void | Promise<void>> {
@@ -52,10 +52,10 @@ async function beginAt(
       return () => server.start();
     case "pause":
       server.pause();
-      return () => server.goOn();
+      return () => server.resume();
     case "disk_full":
-      server.fill();
-      return () => server.makeRoom();
+      server.fillDisk();
+      return () => server.freeDisk();
     case "clock_back":
     case "clock_forward":
       server.setClock(kind === "clock_back" ? -sizeMs : sizeMs);

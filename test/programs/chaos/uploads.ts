@@ -30,10 +30,10 @@ export class Uploads {
   readonly #keyFile: string;
   readonly #prng: Prng;
   /** The source directory of the first upload to each path. */
-  readonly first = new Map<string, string>();
-  readonly begun: number[] = [];
+  readonly firstTrees = new Map<string, string>();
+  readonly startTimes: number[] = [];
   /** Completion times of the uploads that at least one server confirmed. */
-  readonly done: number[] = [];
+  readonly confirmedTimes: number[] = [];
   readonly #clients = new Set<ChildProcess>();
   #running = 0;
   #nth = 0;
@@ -48,7 +48,7 @@ export class Uploads {
   }
 
   /** Starts one random upload, or sometimes two concurrent uploads to the same path. */
-  beginSome(): void {
+  startRandomUploads(): void {
     const [path = ""] = sample(this.#prng, PATHS, 1);
     const twice = chance(this.#prng, 1, 6);
     for (let left = twice ? 2 : 1; left > 0 && this.#running < AT_ONCE_MAX; left--) {
@@ -74,8 +74,8 @@ export class Uploads {
       accepted: false,
       received: new Map(),
     };
-    this.#checker.begin(upload);
-    this.begun.push(upload.from);
+    this.#checker.addUpload(upload);
+    this.startTimes.push(upload.from);
     const args = [
       "--port",
       String(this.#network.port),
@@ -101,9 +101,9 @@ export class Uploads {
     const status = await new Promise<number | null>((done) => child.once("close", done));
     this.#clients.delete(child);
     upload.to = Math.min(upload.to, Date.now());
-    if (upload.received.size > 0) this.done.push(Date.now());
+    if (upload.received.size > 0) this.confirmedTimes.push(Date.now());
     this.#running -= 1;
-    if (tree !== this.first.get(path)) rmSync(tree, { recursive: true });
+    if (tree !== this.firstTrees.get(path)) rmSync(tree, { recursive: true });
     return { status, image: upload.image };
   }
 
@@ -130,7 +130,7 @@ export class Uploads {
         line.repeat(Math.ceil(size / line.length)).slice(0, size),
       );
     }
-    if (!this.first.has(path)) this.first.set(path, tree);
+    if (!this.firstTrees.has(path)) this.firstTrees.set(path, tree);
     return tree;
   }
 }

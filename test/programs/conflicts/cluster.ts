@@ -35,14 +35,14 @@ export type Cluster = {
   /** Runs the cluster until the virtual clock reaches `ms`. */
   runUntil(ms: number): void;
   /** Returns true if no frame is in flight and no disk or other operation is pending. */
-  isAtRest(): boolean;
+  isQuiescent(): boolean;
 };
 
-type Peer = { readonly hear: (event: Event) => void };
-type Conn = { readonly to: number; readonly conn: ConnId; clearAt: number };
+type Peer = { readonly deliver: (event: Event) => void };
+type Conn = { readonly to: number; readonly conn: ConnId; lastDeliveryAt: number };
 
 export function runSchedule(schedule: Schedule): Cluster {
-  const { nodes: count, delayMs, diskMs, split } = schedule;
+  const { nodes: count, delayMs, diskMs, partition: split } = schedule;
   const dice = keyed(schedule.seed, "lines");
   const accepted = new Set<number>();
   const heap = createHeap();
@@ -70,14 +70,14 @@ export function runSchedule(schedule: Schedule): Cluster {
     const to = addresses.indexOf(address);
     after(1 + below(dice, delayMs), () => {
       if (to < 0 || to >= count || apart(from, to))
-        return peers[from]?.hear({ kind: "conn_closed", conn, why: "refused" });
+        return peers[from]?.deliver({ kind: "conn_closed", conn, why: "refused" });
       const theirs = (even[to] ?? 0) as ConnId;
       even[to] = theirs + 2;
-      ends[from]?.set(conn, { to, conn: theirs, clearAt: now });
-      ends[to]?.set(theirs, { to: from, conn, clearAt: now });
+      ends[from]?.set(conn, { to, conn: theirs, lastDeliveryAt: now });
+      ends[to]?.set(theirs, { to: from, conn, lastDeliveryAt: now });
       const side = addresses[from] as Address;
-      peers[to]?.hear({ kind: "conn_open", conn: theirs, address: side, side: "accepted" });
-      peers[from]?.hear({ kind: "conn_open", conn, address, side: "dialled" });
+      peers[to]?.deliver({ kind: "conn_open", conn: theirs, address: side, side: "accepted" });
+      peers[from]?.deliver({ kind: "conn_open", conn, address, side: "dialled" });
     });
   }
 
@@ -85,11 +85,11 @@ export function runSchedule(schedule: Schedule): Cluster {
     const end = ends[from]?.get(conn);
     if (end === undefined) return;
     const wait = apart(from, end.to) && split !== null ? split.to - now : 0;
-    end.clearAt = Math.max(end.clearAt, now + wait + 1 + below(dice, delayMs));
+    end.lastDeliveryAt = Math.max(end.lastDeliveryAt, now + wait + 1 + below(dice, delayMs));
     busy += 1;
-    heap.push(end.clearAt, () => {
+    heap.push(end.lastDeliveryAt, () => {
       busy -= 1;
-      peers[end.to]?.hear({ kind: "frame", conn: end.conn, bytes });
+      peers[end.to]?.deliver({ kind: "frame", conn: end.conn, bytes });
     });
   }
 
@@ -98,9 +98,9 @@ export function runSchedule(schedule: Schedule): Cluster {
     if (end === undefined) return;
     ends[from]?.delete(conn);
     ends[end.to]?.delete(end.conn);
-    after(1, () => peers[from]?.hear({ kind: "conn_closed", conn, why: "asked" }));
+    after(1, () => peers[from]?.deliver({ kind: "conn_closed", conn, why: "asked" }));
     after(1 + below(dice, delayMs), () =>
-      peers[end.to]?.hear({ kind: "conn_closed", conn: end.conn, why: "closed" }),
+      peers[end.to]?.deliver({ kind: "conn_closed", conn: end.conn, why: "closed" }),
     );
   }
 
@@ -145,7 +145,7 @@ export function runSchedule(schedule: Schedule): Cluster {
           const to = addresses.indexOf(effect.to);
           if (to < 0 || apart(at, to)) return;
           return after(1 + below(dice, delayMs), () =>
-            peers[to]?.hear({ kind: "datagram", from: addresses[at] as Address, bytes: effect.bytes }),
+            peers[to]?.deliver({ kind: "datagram", from: addresses[at] as Address, bytes: effect.bytes }),
           );
         }
         case "dial":
@@ -158,7 +158,7 @@ export function runSchedule(schedule: Schedule): Cluster {
           // Requests complete in order, as they do on a real disk for a single path.
           diskAt = Math.max(diskAt, now) + 1 + below(dice, diskMs);
           return answer(diskAt - now, () => {
-            return { kind: "disk_done", op: effect.op, result: disk.answer(effect.request) };
+            return { kind: "disk_done", op: effect.op, result: disk.handle(effect.request) };
           });
         case "verify":
           return answer(1, () => ({ kind: "verified", op: effect.op, holds: effect.checks.map(holds) }));
@@ -178,7 +178,7 @@ export function runSchedule(schedule: Schedule): Cluster {
           throw new Error(`unsupported effect: ${effect.kind}`);
       }
     }
-    peers[at] = { hear: feed };
+    peers[at] = { deliver: feed };
     feed({ kind: "keys_changed", keys: { master: KEYS, named: new Map(), ending: [] } });
     const listed = addresses.slice(0, count).map((address, nth) => ({ address, name: `n${nth}` }));
     feed({ kind: "peers_resolved", peers: listed });
@@ -193,7 +193,7 @@ export function runSchedule(schedule: Schedule): Cluster {
     let conns = 1;
     const say = (conn: ConnId, message: Message): void => sendFrame(at, conn, encodeFrame(message));
     peers[at] = {
-      hear(event) {
+      deliver(event) {
         if (event.kind === "conn_open") {
           say(event.conn, { kind: "notification", notification: { type: "PublishImage", image } });
           say(event.conn, { kind: "request", id: 1, request: requestOf(upload, image) });
@@ -237,7 +237,7 @@ export function runSchedule(schedule: Schedule): Cluster {
       }
       now = ms;
     },
-    isAtRest: () => busy === 0,
+    isQuiescent: () => busy === 0,
   };
 }
 

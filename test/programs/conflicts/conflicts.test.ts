@@ -32,7 +32,7 @@ test.each(["winner_reversed", "tie_to_the_first", "older_accepted"])(
 );
 
 test("reports the range of seeds when a worker times out", async () => {
-  const { found, ...tally } = await search({ ...asked, seed: 7, schedules: 60, answerMs: 1 });
+  const { found, ...tally } = await search({ ...asked, seed: 7, schedules: 60, timeoutMs: 1 });
   expect(found).toEqual({
     seed: 7,
     schedules: 50,

@@ -32,17 +32,17 @@ const STAY_MS = 2_500;
 
 export function judgeSchedule(schedule: Schedule): Verdict {
   const cluster = runSchedule(schedule);
-  const last = Math.max(schedule.split?.to ?? 0, ...schedule.uploads.map(({ at }) => at));
+  const last = Math.max(schedule.partition?.to ?? 0, ...schedule.uploads.map(({ at }) => at));
   let ms = last;
   let lack: string | null = "nothing has happened";
   while (lack !== null && ms < last + SETTLE_MS_MAX) {
     ms += LOOK_MS;
     cluster.runUntil(ms);
-    lack = cluster.isAtRest() ? lackOf(schedule, cluster) : "messages are in flight";
+    lack = cluster.isQuiescent() ? lackOf(schedule, cluster) : "messages are in flight";
   }
   cluster.runUntil(ms + STAY_MS);
   const back = cluster.servers.flatMap(({ disk }, at) =>
-    disk.stepsBack.map((what) => `n${at} shows ${what}`),
+    disk.rollbacks.map((what) => `n${at} shows ${what}`),
   );
   const taken = schedule.uploads.filter((_, nth) => cluster.accepted.has(nth));
   const images = new Set(taken.map(({ image }) => image));
@@ -63,15 +63,15 @@ function lackOf(schedule: Schedule, { servers, accepted }: Cluster): string | nu
   );
   if (winner === null) return "no upload was accepted";
   for (const [at, { disk }] of servers.entries()) {
-    const own = disk.shown.get(PATH);
+    const own = disk.current.get(PATH);
     const what = `image ${winner.image} of ${winner.timestamp} is the winner`;
     if (own === undefined) return `n${at} has nothing, and ${what}`;
     if (own.image !== imageOf(winner.image) || timeOf(own) !== winner.timestamp)
       return `n${at} has ${nameOf(own)}, and ${what}`;
-    if (disk.promised.size > 0)
-      return `n${at} still promises ${[...disk.promised.values()].map(({ state }) => nameOf(state)).join(" ")}`;
+    if (disk.pending.size > 0)
+      return `n${at} still promises ${[...disk.pending.values()].map(({ state }) => nameOf(state)).join(" ")}`;
   }
-  const lists = servers.map(({ disk }: Server) => listOf(disk.shown.get(PATH)));
+  const lists = servers.map(({ disk }: Server) => listOf(disk.current.get(PATH)));
   const other = lists.findIndex((list) => list !== lists[0]);
   return other < 0 ? null : `n0 has the signatures ${lists[0]}, and n${other} has ${lists[other]}`;
 }

@@ -14,7 +14,7 @@ export type Schedule = {
   readonly delayMs: number;
   readonly diskMs: number;
   /** A network partition that separates the servers in `some` from the others between the times `from` and `to`. */
-  readonly split: { readonly some: readonly number[]; readonly from: number; readonly to: number } | null;
+  readonly partition: { readonly some: readonly number[]; readonly from: number; readonly to: number } | null;
 };
 export type PlannedUpload = {
   readonly at: number;
@@ -65,10 +65,10 @@ export function planSchedule(seed: number): Schedule {
         to: from + below(dice, SPLIT_MS_MAX),
       }
     : null;
-  return { seed, nodes, uploads, delayMs: pick(dice, DELAYS_MS), diskMs: pick(dice, DISKS_MS), split };
+  return { seed, nodes, uploads, delayMs: pick(dice, DELAYS_MS), diskMs: pick(dice, DISKS_MS), partition: split };
 }
 
-export function printSchedule({ seed, nodes, uploads, delayMs, diskMs, split }: Schedule): string {
+export function printSchedule({ seed, nodes, uploads, delayMs, diskMs, partition: split }: Schedule): string {
   const lines = uploads
     .toSorted((a, b) => a.at - b.at)
     .map(

@@ -25,7 +25,7 @@ export type Search = {
   /** A mutant from `test/mutants/` to apply to a copy of the kernel. */
   readonly mutant: Mutant | null;
   /** Timeout for a worker's response. If it expires, the worker's task counts as failed. */
-  readonly answerMs?: number;
+  readonly timeoutMs?: number;
   readonly progress?: (done: number) => void;
 };
 /** The first failing schedule. After a timeout, it describes the range of seeds that contains the hanging schedule. */
@@ -40,7 +40,7 @@ export type Found = Record<"schedules" | "conflicts" | "equalTimes" | "resigned"
 };
 
 export async function search(asked: Search): Promise<Found> {
-  const { schedules, seed, jobs, mutant, answerMs = ANSWER_MS_MAX, progress } = asked;
+  const { schedules, seed, jobs, mutant, timeoutMs: answerMs = ANSWER_MS_MAX, progress } = asked;
   const { program, remove } = await pack(WORKER, mutant);
   const sum = { schedules: 0, conflicts: 0, equalTimes: 0, resigned: 0 };
   let next = seed;

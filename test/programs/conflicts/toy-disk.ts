@@ -14,12 +14,12 @@ const NO_TRANSFER = { fetched: ZERO, reused: ZERO, linked: ZERO, served: ZERO };
 const DONE: DiskResult = { ok: true, value: { kind: "done" } };
 
 export type ToyDisk = {
-  answer(request: DiskRequest): DiskResult;
+  handle(request: DiskRequest): DiskResult;
   /** The current version of each path. */
-  readonly shown: ReadonlyMap<string, SignedState>;
+  readonly current: ReadonlyMap<string, SignedState>;
   /** Descriptions of each time that a version was replaced by an older one. A correct server leaves this list empty. */
-  readonly stepsBack: readonly string[];
-  readonly promised: ReadonlyMap<string, { readonly state: SignedState; readonly stage: string }>;
+  readonly rollbacks: readonly string[];
+  readonly pending: ReadonlyMap<string, { readonly state: SignedState; readonly stage: string }>;
 };
 
 export function createToyDisk(): ToyDisk {
@@ -93,7 +93,7 @@ export function createToyDisk(): ToyDisk {
     }
   }
 
-  return { answer, shown, promised, stepsBack };
+  return { handle: answer, current: shown, pending: promised, rollbacks: stepsBack };
 }
 
 /**

@@ -8,11 +8,11 @@ import { type Profiler, Session } from "node:inspector";
 
 export type Coverage = {
   /** Returns the number of characters that ran for the first time since the last query, and records them as covered. */
-  readonly news: () => number;
+  readonly recordNew: () => number;
   /**
    * Returns true if new code ran since the last query, without recording it. The fuzzer uses this to bisect a batch.
    */
-  readonly wouldBeNews: () => boolean;
+  readonly peekNew: () => boolean;
   readonly summary: () => { readonly covered: number; readonly total: number; readonly files: number };
   readonly stop: () => void;
 };
@@ -52,8 +52,8 @@ export function createCoverage(isWanted: (url: string) => boolean): Coverage {
     return fresh;
   }
   return {
-    news: () => take(true),
-    wouldBeNews: () => take(false) > 0,
+    recordNew: () => take(true),
+    peekNew: () => take(false) > 0,
     summary() {
       let covered = 0;
       let total = 0;

@@ -6,9 +6,9 @@
  */
 export type Dice = {
   /** Returns an integer in the range [0, `below`). `below` must be at least 1. */
-  readonly roll: (below: number) => number;
+  readonly below: (below: number) => number;
   /** Returns true with a probability of 1 in `inSoMany`. */
-  readonly once: (inSoMany: number) => boolean;
+  readonly oneIn: (inSoMany: number) => boolean;
   readonly pick: <T>(list: readonly T[]) => T;
 };
 
@@ -21,8 +21,8 @@ export function createDice(seed: number): Dice {
     return Math.floor((((mixed ^ (mixed >>> 14)) >>> 0) / 0x1_0000_0000) * below);
   };
   return {
-    roll,
-    once: (inSoMany) => roll(inSoMany) === 0,
+    below: roll,
+    oneIn: (inSoMany) => roll(inSoMany) === 0,
     pick(list) {
       const found = list[roll(list.length)];
       if (found === undefined) throw new Error("picked from an empty list");

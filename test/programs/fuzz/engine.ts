@@ -119,12 +119,12 @@ export function createFuzzer(
     while (suspects.length > 1) {
       const half = suspects.slice(0, suspects.length >> 1);
       for (const input of half) quietly(target, input);
-      suspects = coverage?.wouldBeNews() ? half : suspects.slice(half.length);
+      suspects = coverage?.peekNew() ? half : suspects.slice(half.length);
     }
     const [input] = suspects;
     if (input === undefined) return;
     quietly(target, input);
-    if ((coverage?.news() ?? 0) === 0 || input.length > INPUT_BYTES_MAX) return;
+    if ((coverage?.recordNew() ?? 0) === 0 || input.length > INPUT_BYTES_MAX) return;
     add(input);
     if (isSound(quietly(target, input))) sound.push(input.slice());
     reached.push(input.slice());
@@ -139,7 +139,7 @@ export function createFuzzer(
       for (; untried < given; untried++) {
         const finding = execute(pool[untried] ?? new Uint8Array(), false);
         if (finding !== null) return finding;
-        coverage?.news();
+        coverage?.recordNew();
       }
       const inputs: Uint8Array[] = [];
       while (inputs.length < count) {
@@ -148,7 +148,7 @@ export function createFuzzer(
         const finding = execute(input, true);
         if (finding !== null) return finding;
       }
-      while (coverage?.wouldBeNews()) {
+      while (coverage?.peekNew()) {
         // A query resets V8's counters, so rerun and bisect the batch until it yields no more new coverage.
         const before = coverage.summary().covered;
         blame(inputs);
@@ -166,13 +166,13 @@ function next(
   pool: readonly Uint8Array[],
   sound: readonly Uint8Array[],
 ): Uint8Array {
-  const from = sound.length > 0 && dice.once(2) ? sound : pool;
+  const from = sound.length > 0 && dice.oneIn(2) ? sound : pool;
   const [one, two, other] = [choose(dice, from), choose(dice, from), choose(dice, pool)];
   // Prefer short inputs, which run faster. Long ones are still chosen sometimes, for the bugs that only they can show.
-  const input = one.length > two.length && !dice.once(4) ? two : one;
-  if (dice.once(INFLATE_ONCE_IN)) {
+  const input = one.length > two.length && !dice.oneIn(4) ? two : one;
+  if (dice.oneIn(INFLATE_ONCE_IN)) {
     const large = inflate(dice, input, dice.pick(INFLATED_BYTES));
-    return dice.once(2) ? large : target.mutate(dice, large, other);
+    return dice.oneIn(2) ? large : target.mutate(dice, large, other);
   }
   return target.mutate(dice, input, other).subarray(0, INPUT_BYTES_MAX);
 }
@@ -181,7 +181,7 @@ function next(
 function choose(dice: Dice, pool: readonly Uint8Array[]): Uint8Array {
   const recent = Math.min(pool.length, 32);
   return (
-    pool[dice.once(3) ? pool.length - 1 - dice.roll(recent) : dice.roll(pool.length)] ?? new Uint8Array()
+    pool[dice.oneIn(3) ? pool.length - 1 - dice.below(recent) : dice.below(pool.length)] ?? new Uint8Array()
   );
 }
 

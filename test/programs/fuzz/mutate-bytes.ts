@@ -11,22 +11,22 @@ const RUN_MAX = 32; // Maximum length of an inserted or deleted range.
 
 export const mutateBytes: Mutate = (dice, input, other) => {
   let bytes = input;
-  for (let more = 1 + dice.roll(4); more > 0; more--) bytes = once(dice, bytes, other);
+  for (let more = 1 + dice.below(4); more > 0; more--) bytes = once(dice, bytes, other);
   return bytes;
 };
 
 function once(dice: Dice, input: Uint8Array, other: Uint8Array): Uint8Array {
-  const at = dice.roll(input.length + 1);
-  const run = 1 + dice.roll(Math.min(RUN_MAX, Math.max(1, input.length)));
-  switch (dice.roll(8)) {
+  const at = dice.below(input.length + 1);
+  const run = 1 + dice.below(Math.min(RUN_MAX, Math.max(1, input.length)));
+  switch (dice.below(8)) {
     case 0: {
       const out = input.slice();
-      if (out.length > 0) out[at % out.length] = (out[at % out.length] ?? 0) ^ (1 << dice.roll(8));
+      if (out.length > 0) out[at % out.length] = (out[at % out.length] ?? 0) ^ (1 << dice.below(8));
       return out;
     }
     case 1: {
       const out = input.slice();
-      if (out.length > 0) out[at % out.length] = dice.once(2) ? dice.pick(EDGES) : dice.roll(256);
+      if (out.length > 0) out[at % out.length] = dice.oneIn(2) ? dice.pick(EDGES) : dice.below(256);
       return out;
     }
     case 2:
@@ -34,17 +34,17 @@ function once(dice: Dice, input: Uint8Array, other: Uint8Array): Uint8Array {
     case 3:
       return joined(input.subarray(0, at), input.subarray(at + run));
     case 4: {
-      const from = dice.roll(input.length + 1);
+      const from = dice.below(input.length + 1);
       return joined(input.subarray(0, at), input.subarray(from, from + run), input.subarray(at));
     }
     case 5: {
-      const from = dice.roll(other.length + 1);
+      const from = dice.below(other.length + 1);
       return joined(input.subarray(0, at), other.subarray(from, from + run), input.subarray(at));
     }
     case 6:
-      return joined(input.subarray(0, at), other.subarray(dice.roll(other.length + 1)));
+      return joined(input.subarray(0, at), other.subarray(dice.below(other.length + 1)));
     default:
-      return dice.once(4) ? input.slice(0, at) : input.slice();
+      return dice.oneIn(4) ? input.slice(0, at) : input.slice();
   }
 }
 
@@ -53,8 +53,8 @@ function once(dice: Dice, input: Uint8Array, other: Uint8Array): Uint8Array {
  * inputs.
  */
 export function inflate(dice: Dice, input: Uint8Array, bytes: number): Uint8Array {
-  const start = dice.roll(input.length + 1);
-  const run = input.subarray(start, start + 1 + dice.roll(Math.min(64, input.length + 1)));
+  const start = dice.below(input.length + 1);
+  const run = input.subarray(start, start + 1 + dice.below(Math.min(64, input.length + 1)));
   if (run.length === 0) return input.slice();
   const times = Math.ceil(bytes / run.length);
   const out = new Uint8Array(input.length + run.length * times);

@@ -59,13 +59,13 @@ export function mutateCbor(words: readonly string[]): Mutate {
   );
   return (dice, input, other) => {
     const tree = parse(input);
-    if (tree === null || dice.once(4)) return mutateBytes(dice, input, other);
+    if (tree === null || dice.oneIn(4)) return mutateBytes(dice, input, other);
     const top = { major: 4, width: 0, value: 0, bytes: NONE, items: [tree] };
-    for (let more = 1 + dice.roll(3); more > 0; more--) change(dice, top, other, texts);
+    for (let more = 1 + dice.below(3); more > 0; more--) change(dice, top, other, texts);
     const out: Out = { bytes: new Uint8Array(input.length * 2 + 1_024), at: 0 };
     for (const item of top.items) print(item, out);
     const bytes = out.bytes.slice(0, out.at);
-    return dice.once(8) ? mutateBytes(dice, bytes, other) : bytes;
+    return dice.oneIn(8) ? mutateBytes(dice, bytes, other) : bytes;
   };
 }
 
@@ -74,11 +74,11 @@ function change(dice: Dice, top: Item, other: Uint8Array, texts: readonly Uint8A
   collect(top, holders);
   const holder = dice.pick(holders);
   const { items } = holder;
-  const at = dice.roll(items.length + 1);
+  const at = dice.below(items.length + 1);
   const item = items[at];
   const fresh = (): Item => {
     const list: Item[] = [];
-    const tree = dice.once(3) ? parse(other) : null;
+    const tree = dice.oneIn(3) ? parse(other) : null;
     if (tree === null) return anyItem(dice, texts);
     collect(tree, list, true);
     return dice.pick(list);
@@ -87,7 +87,7 @@ function change(dice: Dice, top: Item, other: Uint8Array, texts: readonly Uint8A
     if (holder !== top) items.push(fresh());
     return;
   }
-  switch (dice.roll(10)) {
+  switch (dice.below(10)) {
     case 0:
       items[at] = fresh();
       return;
@@ -95,26 +95,26 @@ function change(dice: Dice, top: Item, other: Uint8Array, texts: readonly Uint8A
       items.splice(at, 1);
       return;
     case 2:
-      items.splice(dice.roll(items.length + 1), 0, item);
+      items.splice(dice.below(items.length + 1), 0, item);
       return;
     case 3: {
-      const second = dice.roll(items.length);
+      const second = dice.below(items.length);
       items[at] = items[second] ?? item;
       items[second] = item;
       return;
     }
     case 4:
-      item.width = item.major >= 2 && item.major <= 5 && dice.once(3) ? null : dice.pick([1, 2, 4, 8]);
+      item.width = item.major >= 2 && item.major <= 5 && dice.oneIn(3) ? null : dice.pick([1, 2, 4, 8]);
       return;
     case 5:
-      item.value = dice.once(2) ? dice.pick(NUMBERS) : Math.max(0, item.value + dice.roll(3) - 1);
+      item.value = dice.oneIn(2) ? dice.pick(NUMBERS) : Math.max(0, item.value + dice.below(3) - 1);
       return;
     case 6:
       item.bytes =
-        item.bytes.length > 0 && dice.once(2) ? flipped(dice, item.bytes) : resized(dice, item.bytes);
+        item.bytes.length > 0 && dice.oneIn(2) ? flipped(dice, item.bytes) : resized(dice, item.bytes);
       return;
     case 7:
-      items[at] = { ...leaf(dice.pick([4, 5, 6]), dice.roll(64), NONE), items: [item, fresh()] };
+      items[at] = { ...leaf(dice.pick([4, 5, 6]), dice.below(64), NONE), items: [item, fresh()] };
       return;
     case 8:
       if (item.major === 2 || item.major === 3) item.major ^= 1;
@@ -136,33 +136,33 @@ function leaf(major: number, value: number, bytes: Uint8Array): Item {
 }
 
 function anyItem(dice: Dice, texts: readonly Uint8Array[]): Item {
-  switch (dice.roll(7)) {
+  switch (dice.below(7)) {
     case 0:
     case 1:
       return leaf(3, 0, dice.pick(texts));
     case 2:
-      return leaf(2, 0, new Uint8Array(dice.pick(LENGTHS)).fill(dice.roll(256)));
+      return leaf(2, 0, new Uint8Array(dice.pick(LENGTHS)).fill(dice.below(256)));
     case 3:
       return leaf(0, dice.pick(NUMBERS), NONE);
     case 4:
-      return leaf(7, 20 + dice.roll(5), NONE);
+      return leaf(7, 20 + dice.below(5), NONE);
     case 5:
       return leaf(dice.pick([4, 5]), 0, NONE);
     default:
-      return leaf(dice.pick([1, 6, 7]), dice.roll(32), NONE);
+      return leaf(dice.pick([1, 6, 7]), dice.below(32), NONE);
   }
 }
 
 function flipped(dice: Dice, bytes: Uint8Array): Uint8Array {
   const out = bytes.slice();
-  const at = dice.roll(out.length);
-  out[at] = (out[at] ?? 0) ^ (1 << dice.roll(8));
+  const at = dice.below(out.length);
+  out[at] = (out[at] ?? 0) ^ (1 << dice.below(8));
   return out;
 }
 
 function resized(dice: Dice, bytes: Uint8Array): Uint8Array {
   const out = new Uint8Array(
-    dice.once(2) ? dice.pick(LENGTHS) : Math.max(0, bytes.length - 1 + dice.roll(3)),
+    dice.oneIn(2) ? dice.pick(LENGTHS) : Math.max(0, bytes.length - 1 + dice.below(3)),
   );
   out.set(bytes.subarray(0, out.length));
   return out;

@@ -8,9 +8,9 @@ import { type Mutate, mutateBytes } from "./mutate-bytes.ts";
  */
 export function mutateLines(words: readonly string[]): Mutate {
   return (dice, input, other) => {
-    if (dice.once(5)) return mutateBytes(dice, input, other);
+    if (dice.oneIn(5)) return mutateBytes(dice, input, other);
     const lines = split(input);
-    for (let more = 1 + dice.roll(3); more > 0; more--) change(dice, lines, other, words);
+    for (let more = 1 + dice.below(3); more > 0; more--) change(dice, lines, other, words);
     // Copy, because `slice` on a Buffer returns a view.
     return Uint8Array.from(Buffer.from(lines.join("\n"), "latin1"));
   };
@@ -21,17 +21,17 @@ function split(bytes: Uint8Array): string[] {
 }
 
 function change(dice: Dice, lines: string[], other: Uint8Array, words: readonly string[]): void {
-  const at = dice.roll(lines.length);
+  const at = dice.below(lines.length);
   const line = lines[at] ?? "";
-  switch (dice.roll(8)) {
+  switch (dice.below(8)) {
     case 0:
       lines.splice(at, 1);
       return;
     case 1:
-      lines.splice(dice.roll(lines.length + 1), 0, line);
+      lines.splice(dice.below(lines.length + 1), 0, line);
       return;
     case 2: {
-      const second = dice.roll(lines.length);
+      const second = dice.below(lines.length);
       lines[at] = lines[second] ?? "";
       lines[second] = line;
       return;
@@ -43,16 +43,16 @@ function change(dice: Dice, lines: string[], other: Uint8Array, words: readonly 
       lines.splice(at, 0, dice.pick(words));
       return;
     case 5: {
-      const column = dice.roll(line.length + 1);
+      const column = dice.below(line.length + 1);
       lines[at] = line.slice(0, column) + dice.pick(words) + line.slice(column);
       return;
     }
     default: {
       // Replace or delete one word. A replacement keeps the separating space.
       const parts = line.split(/(?<= )/);
-      const word = dice.roll(parts.length);
+      const word = dice.below(parts.length);
       const space = (parts[word] ?? "").endsWith(" ") ? " " : "";
-      parts[word] = dice.once(4) ? "" : dice.pick(words) + space;
+      parts[word] = dice.oneIn(4) ? "" : dice.pick(words) + space;
       lines[at] = parts.join("");
     }
   }

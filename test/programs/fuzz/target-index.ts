@@ -79,13 +79,13 @@ const anywhere = mutateLines(
 const mutate: Mutate = (dice, input, other) => {
   const start = input.indexOf(0x0a) + 1;
   const end = input.length - FOOTER_BYTES;
-  if (end < start || dice.once(8)) return anywhere(dice, input, other);
+  if (end < start || dice.oneIn(8)) return anywhere(dice, input, other);
   const body = anywhere(
     dice,
     input.subarray(start, end),
     other.subarray(other.indexOf(0x0a) + 1, -FOOTER_BYTES),
   );
-  return joined(input.subarray(0, start), dice.once(3) ? inOrder(body) : body, input.subarray(end));
+  return joined(input.subarray(0, start), dice.oneIn(3) ? inOrder(body) : body, input.subarray(end));
 };
 
 function inOrder(body: Uint8Array): Uint8Array {

@@ -18,7 +18,7 @@ async function main(data: WorkerData, port: MessagePort): Promise<void> {
   const target = await loadTarget(data.target);
   if (target === null) throw new Error(`no target ${data.target}`);
   ({ files } = target);
-  coverage.news(); // Registers all functions, including those that never run.
+  coverage.recordNew(); // Registers all functions, including those that never run.
   const corpus = [...target.seeds(), ...corpusOf(target.name).map(({ input }) => input)];
   const fuzzer = createFuzzer(target, corpus, data.seed, coverage, (input) => {
     const length = Math.min(input.length, bytes.length);

@@ -63,14 +63,14 @@ export function lacks(
  */
 export function plantImage({
   db,
-  folder,
+  directory: folder,
   path,
   content,
   signedAt,
   key,
 }: {
   readonly db: string;
-  readonly folder: string;
+  readonly directory: string;
   readonly path: string;
   readonly content: Tree;
   readonly signedAt: number;

@@ -19,7 +19,7 @@ export function flipped(at: string, node: number, path: string, file: string): P
     at,
     what: `a byte of ${path}${file} changes on server ${node}`,
     act(scene) {
-      const full = `${scene.folderOf(node, path)}${file}`;
+      const full = `${scene.imageDirectoryOf(node, path)}${file}`;
       const { atimeMs, mtimeMs, mode } = statSync(full);
       const bytes = readFileSync(full);
       bytes[0] = (bytes[0] ?? 0) ^ 1;
@@ -28,7 +28,7 @@ export function flipped(at: string, node: number, path: string, file: string): P
       chmodSync(full, mode & 0o777);
       utimesSync(full, atimeMs / 1_000, mtimeMs / 1_000);
     },
-    says: /has other bytes/,
+    expectedError: /has other bytes/,
   };
 }
 
@@ -36,8 +36,8 @@ export function modeLost(at: string, node: number, path: string, file: string): 
   return {
     at,
     what: `${path}${file} loses its executable bit on server ${node}`,
-    act: (scene) => chmodSync(`${scene.folderOf(node, path)}${file}`, 0o644),
-    says: /has mode 644/,
+    act: (scene) => chmodSync(`${scene.imageDirectoryOf(node, path)}${file}`, 0o644),
+    expectedError: /has mode 644/,
   };
 }
 
@@ -48,9 +48,9 @@ export function touched(at: string, node: number, path: string, file: string): P
     act(scene) {
       // Add a fraction of a millisecond, as the timestamp of a real write would have.
       const now = Date.now() / 1_000 + 0.000_5;
-      utimesSync(`${scene.folderOf(node, path)}${file}`, now, now);
+      utimesSync(`${scene.imageDirectoryOf(node, path)}${file}`, now, now);
     },
-    says: /has the time/,
+    expectedError: /has the time/,
   };
 }
 
@@ -58,8 +58,8 @@ export function added(at: string, node: number, path: string): Plant {
   return {
     at,
     what: `a stray file appears in ${path} on server ${node}`,
-    act: (scene) => writeFileSync(`${scene.folderOf(node, path)}/stray`, "stray"),
-    says: /is not in the tree/,
+    act: (scene) => writeFileSync(`${scene.imageDirectoryOf(node, path)}/stray`, "stray"),
+    expectedError: /is not in the tree/,
   };
 }
 
@@ -67,8 +67,8 @@ export function removed(at: string, node: number, path: string, file: string): P
   return {
     at,
     what: `${path}${file} is deleted on server ${node}`,
-    act: (scene) => rmSync(`${scene.folderOf(node, path)}${file}`, { recursive: true }),
-    says: /is missing/,
+    act: (scene) => rmSync(`${scene.imageDirectoryOf(node, path)}${file}`, { recursive: true }),
+    expectedError: /is missing/,
   };
 }
 
@@ -81,7 +81,7 @@ export function indexCut(at: string, node: number, path: string): Plant {
       const state = readState(stateFile(scene.dbOf(node), path)) ?? wrong(`there is no state of ${path}`);
       appendFileSync(indexFile(scene.dbOf(node), state.image), "x\n");
     },
-    says: /the index of .* is not what the tree makes/,
+    expectedError: /the index of .* is not what the tree makes/,
   };
 }
 
@@ -90,7 +90,7 @@ export function stateGone(at: string, node: number, path: string): Plant {
     at,
     what: `the state of ${path} is deleted on server ${node}`,
     act: (scene) => rmSync(stateFile(scene.dbOf(node), path)),
-    says: /there is no state/,
+    expectedError: /there is no state/,
   };
 }
 
@@ -106,7 +106,7 @@ export function signatureBroken(at: string, node: number, path: string): Plant {
       bytes[place] = (bytes[place] ?? 0) ^ 1;
       writeFileSync(file, bytes);
     },
-    says: /no signature .* holds/,
+    expectedError: /no signature .* holds/,
   };
 }
 
@@ -115,16 +115,16 @@ export function killed(at: string, node: number): Plant {
     at,
     what: `server ${node} is killed`,
     act: (scene) => scene.stop(node),
-    says: new RegExp(`server \\d+ has|page .* of server ${node}|the client ended with`),
+    expectedError: new RegExp(`server \\d+ has|page .* of server ${node}|the client ended with`),
   };
 }
 
 /** Returns a fault that changes a server's configuration before any server starts. */
 export function configured(what: string, act: (scene: Scene) => void, says: RegExp): Plant {
-  return { at: "configured", what, act, says };
+  return { at: "configured", what, act, expectedError: says };
 }
 
 /** Returns a fault without an action. The row itself behaves differently once `scene.planted` is set. */
 export function otherwise(at: string, what: string, says: RegExp): Plant {
-  return { at, what, act: () => undefined, says };
+  return { at, what, act: () => undefined, expectedError: says };
 }

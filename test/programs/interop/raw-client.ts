@@ -32,13 +32,13 @@ export type Offer = {
 
 export class RawClient extends Link {
   /** The features that the server listed in its handshake response. */
-  offered: unknown;
+  serverFeatures: unknown;
   /** Payloads of the pongs received so far. */
   readonly pongs: string[] = [];
   /** If set, these bytes are served instead of any requested index. */
   falseIndex: Buffer | null = null;
   /** Returns corrupt bytes to serve instead of a block, or null to serve the real block. */
-  spoil: () => Buffer | null = () => null;
+  corruptBlock: () => Buffer | null = () => null;
   readonly #harness: Scene;
   readonly #images = new Map<string, Image>();
   #isHeld: (file: string) => boolean = () => false;
@@ -55,7 +55,7 @@ export class RawClient extends Link {
     }, PING_MS);
     socket.on("close", () => clearInterval(timer));
     socket.on("pong", (bytes: Buffer) => this.pongs.push(bytes.toString()));
-    socket.once("upgrade", ({ headers: found }) => (this.offered = found["ciruela-features"]));
+    socket.once("upgrade", ({ headers: found }) => (this.serverFeatures = found["ciruela-features"]));
     scene.onClose(() => this.close());
   }
 
@@ -67,10 +67,10 @@ export class RawClient extends Link {
     return new RawClient(scene, node, headers).opened();
   }
 
-  /** Starts an append and withholds its blocks until `open` is called. */
-  static async holding(scene: Scene, node: number, offer: Offer): Promise<RawClient> {
+  /** Starts an append and withholds its blocks until `releaseBlocks` is called. */
+  static async startStalledAppend(scene: Scene, node: number, offer: Offer): Promise<RawClient> {
     const client = await RawClient.connect(scene, node);
-    client.shut();
+    client.holdBlocks();
     await client.append(offer);
     await scene.until(`server ${node} asks for blocks`, () =>
       client.count("GetBlock") > 0 ? null : "not yet",
@@ -80,25 +80,25 @@ export class RawClient extends Link {
 
   /** Returns the number of received requests of this type. */
   count(type: string): number {
-    return this.asked.filter((each) => each.type === type).length;
+    return this.requests.filter((each) => each.type === type).length;
   }
 
   /** Starts withholding block responses, for all files or for those that match `isHeld`. */
-  shut(isHeld: (file: string) => boolean = () => true): void {
+  holdBlocks(isHeld: (file: string) => boolean = () => true): void {
     this.#isHeld = isHeld;
   }
-  open(): void {
+  releaseBlocks(): void {
     this.#isHeld = () => false;
     for (const give of this.#held.splice(0)) give();
   }
 
-  override async ask(type: string, members: Members): Promise<Answer> {
-    return (await super.ask(type, members, ANSWER_MS)) ?? wrong(`no answer to ${type}`);
+  override async request(type: string, members: Members): Promise<Answer> {
+    return (await super.request(type, members, ANSWER_MS)) ?? wrong(`no answer to ${type}`);
   }
 
   /** Sends a request and returns the fields of its response. An error response fails the row. */
   async get(type: string, members: Members): Promise<Fields> {
-    const answer = await this.ask(type, members);
+    const answer = await this.request(type, members);
     return answer.kind === "response"
       ? answer.fields
       : wrong(`${type} was answered with an error: ${answer.text}`);
@@ -133,6 +133,6 @@ export class RawClient extends Link {
     );
     if (block === undefined) return "CantReadBlock";
     if (this.#isHeld(block.file)) await new Promise<void>((give) => this.#held.push(give));
-    return { data: this.spoil() ?? block.bytes };
+    return { data: this.corruptBlock() ?? block.bytes };
   }
 }

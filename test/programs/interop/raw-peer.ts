@@ -24,19 +24,19 @@ export class RawPeer {
   }
 
   static async open(scene: Scene): Promise<RawPeer> {
-    return new RawPeer(scene, await Datagrams.from(scene.addressOf(scene.hand()), scene.port));
+    return new RawPeer(scene, await Datagrams.from(scene.addressOf(scene.scriptedPeerNumber()), scene.port));
   }
 
-  say(node: number, yourConfig: string | null, gossip: Gossip): void {
+  sendGossip(node: number, yourConfig: string | null, gossip: Gossip): void {
     void this.#datagrams.send(this.#harness.addressOf(node), packetOf(this.machine, gossip, yourConfig));
   }
 
-  beat(node: number, yourConfig: string | null, more: Members = {}): void {
-    this.say(node, yourConfig, baseDirs(more));
+  sendHeartbeat(node: number, yourConfig: string | null, more: Members = {}): void {
+    this.sendGossip(node, yourConfig, baseDirs(more));
   }
 
-  heard(node: number, variant: string): readonly { readonly machine: string; readonly body: Fields }[] {
-    return this.#datagrams.heard.flatMap(({ from, bytes }) => {
+  receivedFrom(node: number, variant: string): readonly { readonly machine: string; readonly body: Fields }[] {
+    return this.#datagrams.packets.flatMap(({ from, bytes }) => {
       const packet = asMap(decode(bytes));
       const [found, body] = asArray(packet.get("message"));
       if (from !== this.#harness.addressOf(node) || found !== variant) return [];
@@ -46,7 +46,7 @@ export class RawPeer {
 
   async serve(reply: Replier): Promise<void> {
     const scene = this.#harness;
-    const server = new WebSocketServer({ host: scene.addressOf(scene.hand()), port: scene.port });
+    const server = new WebSocketServer({ host: scene.addressOf(scene.scriptedPeerNumber()), port: scene.port });
     server.on("connection", (socket) => new Link(socket, reply));
     scene.onClose(() => {
       for (const client of server.clients) client.terminate();

@@ -10,11 +10,11 @@ export type Need = { readonly role: Role; readonly feature: string };
 
 /**
  * The fault that `--plant` injects into a row, with its description (`what`) and the failure message that it must cause
- * (`says`).
+ * (`expectedError`).
  */
 export type Plant = Fault & {
   readonly what: string;
-  readonly says: RegExp;
+  readonly expectedError: RegExp;
 };
 
 export type Row = {

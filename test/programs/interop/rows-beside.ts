@@ -21,22 +21,22 @@ const SHORT = { options: ["-t", "15s"] };
 const LATIN = Buffer.from("J\xfcrgen.txt", "latin1");
 
 async function notText(scene: Scene, entry: number): Promise<void> {
-  await scene.startWith(PATH, BEFORE);
+  await scene.startWithImage(PATH, BEFORE);
   const folder = scene.source(tree({ "/plain": "1" }));
   writeFileSync(Buffer.concat([Buffer.from(`${folder}/`), LATIN]), "hello");
   const words = ["--replace", `${folder}:${PATH}`, "-t", "10s"];
   const { status, stderr } = await scene.client("sync", words, scene.hosts(entry)).ended;
   const has = (node: number): boolean =>
-    readdirSync(scene.folderOf(node, PATH), { encoding: "buffer" }).some((name) => name.equals(LATIN));
+    readdirSync(scene.imageDirectoryOf(node, PATH), { encoding: "buffer" }).some((name) => name.equals(LATIN));
   if (status === 0)
     for (const node of scene.all)
       await scene.until(`server ${node} has the name`, () => (has(node) ? null : "not yet"));
   else holds(`the refusal names the file: ${stderr}`, stderr.includes("J\\xfcrgen.txt"));
-  await scene.at("ended");
+  await scene.checkpoint("ended");
   // All servers must still be running and accept another upload.
   const after = site("two");
   await scene.upload("replace", after, PATH, scene.hosts(entry), SHORT);
-  await scene.haveAll(PATH, after);
+  await scene.waitForImage(PATH, after);
 }
 
 function patched(id: string, title: string, change: readonly string[], after: Tree, file: string): Row {
@@ -46,11 +46,11 @@ function patched(id: string, title: string, change: readonly string[], after: Tr
     cluster: "oo",
     needs: client("patch"),
     async run(scene) {
-      await scene.startWith(PATH, BEFORE);
+      await scene.startWithImage(PATH, BEFORE);
       const words = ["-d", PATH, ...change, "-t", "20s"];
-      scene.ends(await scene.client("patch", words, scene.hosts(1)).ended, 0);
-      await scene.at("ended");
-      await scene.haveAll(PATH, after);
+      scene.expectStatus(await scene.client("patch", words, scene.hosts(1)).ended, 0);
+      await scene.checkpoint("ended");
+      await scene.waitForImage(PATH, after);
     },
     plant: removed("ended", 2, PATH, file),
   };
@@ -90,9 +90,9 @@ async function stopsUnderClients(scene: Scene): Promise<void> {
     }
   })();
   await Promise.all([stopping, uploading]);
-  await scene.at("ended");
+  await scene.checkpoint("ended");
   await scene.upload("append", BEFORE, PATH, scene.hosts(1), SHORT);
-  await scene.haveAll(PATH, BEFORE);
+  await scene.waitForImage(PATH, BEFORE);
 }
 
 /** Downgrades a server that has proved the cluster key to one that cannot, and then reloads the other servers. */
@@ -119,15 +119,15 @@ async function goesBack(scene: Scene): Promise<void> {
   // If our build plays this role, open mode emulates a server without cluster key support.
   if (!scene.isForeign(role)) setup.options = ["--mode", "open"];
   await scene.start(2);
-  await scene.at("back");
-  if (!scene.planted) for (const node of ours) process.kill(scene.pidOf(node), "SIGHUP");
+  await scene.checkpoint("back");
+  if (!scene.faultInjected) for (const node of ours) process.kill(scene.pidOf(node), "SIGHUP");
   await scene.upload("append", BEFORE, PATH, scene.hosts(2));
-  await scene.haveAll(PATH, BEFORE);
+  await scene.waitForImage(PATH, BEFORE);
 }
 
 async function historyCounts(scene: Scene): Promise<void> {
-  await scene.startWith(PATH, BEFORE);
-  await scene.at("there");
+  await scene.startWithImage(PATH, BEFORE);
+  await scene.checkpoint("there");
   const { stdout } = await scene.client("history", ["-d", PATH], scene.hosts(2)).ended;
   holds(`history counts three servers: ${stdout}`, stdout.includes("on 3 of 3 servers"));
 }
@@ -141,13 +141,13 @@ async function namesUnchecked(scene: Scene): Promise<void> {
     scene.writeConfig(node);
     writeFileSync(`${scene.configOf(node)}/server.yaml`, "check: [sh, -c, 'exit 0']\nkeep-versions: 2\n");
   }
-  await scene.startWith(PATH, BEFORE);
-  await scene.at("there");
+  await scene.startWithImage(PATH, BEFORE);
+  await scene.checkpoint("there");
   const replaced = await scene.sync("replace", site("two"), PATH, scene.hosts(2), SHORT);
-  await scene.haveAll(PATH, site("two"));
+  await scene.waitForImage(PATH, site("two"));
   const back = await scene.client("rollback", ["-d", PATH, ...SHORT.options], scene.hosts(2)).ended;
   for (const ended of [replaced, back]) {
-    scene.ends(ended, 0);
+    scene.expectStatus(ended, 0);
     const [, named = ""] = /^note: \S+ (.*) ran no check hook, /m.exec(ended.stderr) ?? [];
     for (const node of [1, 2])
       holds(
@@ -155,7 +155,7 @@ async function namesUnchecked(scene: Scene): Promise<void> {
         !new RegExp(`\\bn${node}\\b|${scene.addressOf(node)}:`).test(named),
       );
   }
-  await scene.haveAll(PATH, BEFORE);
+  await scene.waitForImage(PATH, BEFORE);
 }
 
 async function withoutCheck(scene: Scene): Promise<void> {
@@ -168,12 +168,12 @@ async function withoutCheck(scene: Scene): Promise<void> {
 async function ofAnotherSigner(scene: Scene): Promise<void> {
   const colleague = scene.newKey("colleague");
   scene.setupAll((setup) => (setup.masterKeys = [scene.key, colleague]));
-  await scene.startWith(PATH, BEFORE);
+  await scene.startWithImage(PATH, BEFORE);
   writeFileSync(scene.path("local"), "new");
   const words = ["-d", PATH, "-s", scene.path("local"), "-f", "/new", ...SHORT.options];
-  scene.ends(await scene.client("put-file", words, scene.hosts(2), { key: colleague }).ended, 0);
-  await scene.at("ended");
-  await scene.haveAll(PATH, new Map([...BEFORE, ...tree({ "/new": "new" })]));
+  scene.expectStatus(await scene.client("put-file", words, scene.hosts(2), { key: colleague }).ended, 0);
+  await scene.checkpoint("ended");
+  await scene.waitForImage(PATH, new Map([...BEFORE, ...tree({ "/new": "new" })]));
 }
 
 export const BESIDE: readonly Row[] = [
@@ -227,7 +227,7 @@ export const BESIDE: readonly Row[] = [
     cluster: "soo",
     needs: [...client("history"), { role: "server", feature: "history" }],
     run: historyCounts,
-    plant: { ...killed("there", 3), says: /history counts three/ },
+    plant: { ...killed("there", 3), expectedError: /history counts three/ },
   },
   {
     id: "checked-nothing",
@@ -239,7 +239,7 @@ export const BESIDE: readonly Row[] = [
       at: "there",
       what: "server 1 has no check hook",
       act: withoutCheck,
-      says: /server 1 has checked it/,
+      expectedError: /server 1 has checked it/,
     },
   },
   {

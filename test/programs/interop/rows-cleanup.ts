@@ -43,8 +43,8 @@ function cleans(
       scene.setupAll((setup) => (setup.directories = { site: { more: settings(scene, keepList) } }));
       await scene.startAll();
       for (const name of NAMES) await scene.upload("append", site(name), `/site/${name}`, scene.hosts(1));
-      for (const name of kept) await scene.haveAll(`/site/${name}`, site(name));
-      await scene.at("uploaded");
+      for (const name of kept) await scene.waitForImage(`/site/${name}`, site(name));
+      await scene.checkpoint("uploaded");
       for (const node of scene.all)
         await scene.until(
           `server ${node} has ${kept.join(", ")} alone`,
@@ -52,11 +52,11 @@ function cleans(
             const found = imagesIn(scene.rootOf(node)).join();
             return found === kept.join() ? null : `it has ${found}`;
           },
-          scene.planted ? LOOK_MS / 2 : LOOK_MS,
+          scene.faultInjected ? LOOK_MS / 2 : LOOK_MS,
         );
-      await scene.at("cleaned");
+      await scene.checkpoint("cleaned");
       await judge(scene);
-      for (const name of kept) await scene.haveAll(`/site/${name}`, site(name));
+      for (const name of kept) await scene.waitForImage(`/site/${name}`, site(name));
     },
     plant,
   };
@@ -114,7 +114,7 @@ export const CLEANUPS: readonly Row[] = [
         await scene.stop(2);
         await scene.start(2);
       },
-      says: /\/deleted\/ of server 2 tells of it: it shows \[\]/,
+      expectedError: /\/deleted\/ of server 2 tells of it: it shows \[\]/,
     },
   ),
 ];

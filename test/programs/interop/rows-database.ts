@@ -24,7 +24,7 @@ async function baseHash(scene: Scene, node: number): Promise<string> {
   return page["/site"]?.hash ?? "none";
 }
 
-const inode = (scene: Scene, node: number): number => statSync(`${scene.folderOf(node, PATH)}/data/same`).ino;
+const inode = (scene: Scene, node: number): number => statSync(`${scene.imageDirectoryOf(node, PATH)}/data/same`).ino;
 
 /**
  * Builds a row in which each role takes over the same database in turn. Each must find the data intact, including the
@@ -39,28 +39,28 @@ function handed(id: string, title: string, roles: readonly [Role, ...Role[]], pl
       await scene.startAll();
       await scene.upload("append", V1, PATH, scene.hosts(1));
       await scene.upload("append", ODD, "/site/odd", scene.hosts(1));
-      await scene.haveAll(PATH, V1);
-      await scene.haveAll("/site/odd", ODD);
+      await scene.waitForImage(PATH, V1);
+      await scene.waitForImage("/site/odd", ODD);
       const first = inode(scene, 1);
       for (const [turn, role] of roles.slice(1).entries()) {
         const hash = await baseHash(scene, 1);
-        await scene.at("handed over");
+        await scene.checkpoint("handed over");
         await become(scene, 1, role);
         await scene.until("the next has the same listing", async () => {
           const found = await baseHash(scene, 1);
           return found === hash ? null : `the hash of /site is ${found}, not ${hash}`;
         });
-        await scene.haveAll(PATH, V1);
-        await scene.haveAll("/site/odd", ODD);
+        await scene.waitForImage(PATH, V1);
+        await scene.waitForImage("/site/odd", ODD);
         same("the inode of a file that nobody replaced", inode(scene, 1), first);
         const path = `/site/turn-${turn}`;
         await scene.upload("append", V2, path, scene.hosts(1));
-        await scene.haveAll(path, V2);
-        const linked = statSync(`${scene.folderOf(1, path)}/data/same`).ino;
+        await scene.waitForImage(path, V2);
+        const linked = statSync(`${scene.imageDirectoryOf(1, path)}/data/same`).ino;
         same("the new server hard-links the files of the previous one", linked, first);
       }
       await scene.upload("replace", V3, PATH, scene.hosts(1));
-      await scene.haveAll(PATH, V3);
+      await scene.waitForImage(PATH, V3);
     },
     plant,
   };
@@ -77,16 +77,16 @@ function halfDone(id: string, title: string, from: Role, to: Role): Row {
     cluster: from === "server" ? "s" : "o",
     async run(scene) {
       await scene.startAll();
-      await RawClient.holding(scene, 1, { path: PATH, content: V1 });
+      await RawClient.startStalledAppend(scene, 1, { path: PATH, content: V1 });
       holds("the download is in the database", existsSync(runningFile(scene.dbOf(1), PATH)));
       await scene.stop(1);
       scene.setup(1).role = to;
       await scene.start(1);
-      await scene.at("handed over");
+      await scene.checkpoint("handed over");
       await scene.upload("append", V1, PATH, scene.hosts(1), { options: ["-t", "20s"] });
-      await scene.haveAll(PATH, V1);
-      await scene.at("again");
-      await scene.haveAll(PATH, V1);
+      await scene.waitForImage(PATH, V1);
+      await scene.checkpoint("again");
+      await scene.waitForImage(PATH, V1);
     },
     plant: removed("again", 1, PATH, "/data/own"),
   };
@@ -94,7 +94,7 @@ function halfDone(id: string, title: string, from: Role, to: Role): Row {
 
 /** Returns a fault that deletes a state file, so that the next server is missing an image that the previous one had. */
 function lost(at: string, path: string): Row["plant"] {
-  return { ...stateGone(at, 1, path), says: /the next has the same listing: the hash of \/site is/ };
+  return { ...stateGone(at, 1, path), expectedError: /the next has the same listing: the hash of \/site is/ };
 }
 
 export const DATABASES: readonly Row[] = [
@@ -139,22 +139,22 @@ export const DATABASES: readonly Row[] = [
       await scene.startAll();
       await scene.upload("append", V1, PATH, scene.hosts(1));
       await scene.upload("append", ODD, "/site/odd", scene.hosts(1));
-      await scene.haveAll("/site/odd", ODD);
-      await scene.haveAll(PATH, V1);
+      await scene.waitForImage("/site/odd", ODD);
+      await scene.waitForImage(PATH, V1);
       for (const node of scene.all) {
         await scene.stop(node);
         writeFileSync(stateFile(scene.dbOf(node), PATH), "no state");
         await scene.start(node);
-        await scene.haveAll("/site/odd", ODD, [node]);
+        await scene.waitForImage("/site/odd", ODD, [node]);
         await scene.until("the state is put aside", () => {
           const names = readdirSync(dirname(stateFile(scene.dbOf(node), PATH)));
           return names.some((name) => name.startsWith(".current.state.backup")) ? null : names.join(" ");
         });
       }
-      await scene.at("aside");
+      await scene.checkpoint("aside");
       await scene.upload("replace", V2, PATH, scene.hosts(1));
-      await scene.haveAll(PATH, V2);
-      await scene.haveAll("/site/odd", ODD);
+      await scene.waitForImage(PATH, V2);
+      await scene.waitForImage("/site/odd", ODD);
     },
     plant: stateGone("aside", 2, "/site/odd"),
   },
@@ -163,20 +163,20 @@ export const DATABASES: readonly Row[] = [
     title: "both implementations restore a deleted image directory at startup",
     cluster: "so",
     async run(scene) {
-      await scene.startWith(PATH, V1);
+      await scene.startWithImage(PATH, V1);
       for (const node of scene.all) {
         await scene.stop(node);
-        rmSync(scene.folderOf(node, PATH), { recursive: true });
-        await scene.at("gone");
+        rmSync(scene.imageDirectoryOf(node, PATH), { recursive: true });
+        await scene.checkpoint("gone");
         await scene.start(node);
-        await scene.haveAll(PATH, V1, [node]);
+        await scene.waitForImage(PATH, V1, [node]);
       }
     },
     plant: {
       at: "gone",
       what: "the peer is stopped as well",
       act: (scene) => scene.stop(2),
-      says: /server 1 has .*ENOENT/,
+      expectedError: /server 1 has .*ENOENT/,
     },
   },
   {
@@ -186,27 +186,27 @@ export const DATABASES: readonly Row[] = [
     async run(scene) {
       await scene.startAll();
       for (const node of scene.all) {
-        mkdirSync(scene.folderOf(node, "/site/mine"));
-        writeFileSync(`${scene.folderOf(node, "/site/mine")}/note`, "mine");
-        mkdirSync(scene.folderOf(node, PATH));
-        writeFileSync(`${scene.folderOf(node, PATH)}/note`, "mine too");
+        mkdirSync(scene.imageDirectoryOf(node, "/site/mine"));
+        writeFileSync(`${scene.imageDirectoryOf(node, "/site/mine")}/note`, "mine");
+        mkdirSync(scene.imageDirectoryOf(node, PATH));
+        writeFileSync(`${scene.imageDirectoryOf(node, PATH)}/note`, "mine too");
       }
-      await scene.at("there");
+      await scene.checkpoint("there");
       await scene.upload("replace", V1, PATH, scene.hosts(1));
-      await scene.haveAll(PATH, V1);
+      await scene.waitForImage(PATH, V1);
       for (const node of scene.all) {
         await scene.stop(node);
         await scene.start(node);
         holds(
           `the manually created directory is still on server ${node}`,
-          existsSync(`${scene.folderOf(node, "/site/mine")}/note`),
+          existsSync(`${scene.imageDirectoryOf(node, "/site/mine")}/note`),
         );
         same("its state", readState(stateFile(scene.dbOf(node), "/site/mine")), null);
       }
     },
     plant: {
       ...removed("there", 2, "/site", "/mine"),
-      says: /the manually created directory is still on server 2/,
+      expectedError: /the manually created directory is still on server 2/,
     },
   },
   {
@@ -214,19 +214,19 @@ export const DATABASES: readonly Row[] = [
     title: "both implementations reuse the files of a large image after a restart",
     cluster: "so",
     async run(scene) {
-      await scene.startWith("/site/large", LARGE);
-      const number = (node: number, path: string) => statSync(`${scene.folderOf(node, path)}/one`).ino;
+      await scene.startWithImage("/site/large", LARGE);
+      const number = (node: number, path: string) => statSync(`${scene.imageDirectoryOf(node, path)}/one`).ino;
       for (const node of scene.all) await become(scene, node, scene.setup(node).role);
-      await scene.at("restarted");
+      await scene.checkpoint("restarted");
       const before = scene.all.map((node) => number(node, "/site/large"));
       await scene.upload("append", LARGE, "/site/again", scene.hosts(2));
-      await scene.haveAll("/site/again", LARGE);
+      await scene.waitForImage("/site/again", LARGE);
       same(
         "its inodes",
         scene.all.map((node) => number(node, "/site/again")),
         before,
       );
     },
-    plant: { ...flipped("restarted", 2, "/site/large", "/one"), says: /its inodes/ },
+    plant: { ...flipped("restarted", 2, "/site/large", "/one"), expectedError: /its inodes/ },
   },
 ];

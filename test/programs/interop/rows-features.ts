@@ -30,16 +30,16 @@ export const FEATURE_ROWS: readonly Row[] = [
       scene.setup(2).options = WITHOUT;
       await scene.startAll();
       await scene.upload("append", SMALL_FILES, PATH, scene.hosts(1), { options: WITHOUT });
-      await scene.haveAll(PATH, SMALL_FILES);
-      await scene.at("spread");
+      await scene.waitForImage(PATH, SMALL_FILES);
+      await scene.checkpoint("spread");
       await scene.upload("replace", site("two"), PATH, scene.hosts(2), { options: ["-t", "20s"] });
-      await scene.haveAll(PATH, site("two"));
+      await scene.waitForImage(PATH, site("two"));
     },
     plant: {
       at: "spread",
       what: "server 3 is killed",
       act: (scene) => scene.stop(3),
-      says: /the client ended with 3|server 3 has/,
+      expectedError: /the client ended with 3|server 3 has/,
     },
   },
   {
@@ -48,18 +48,18 @@ export const FEATURE_ROWS: readonly Row[] = [
     cluster: "so",
     needs: servers("features"), // Otherwise the injected fault would have no effect.
     async run(scene) {
-      scene.apart();
+      scene.isolateServers();
       await scene.startAll();
-      await scene.at("there");
+      await scene.checkpoint("there");
       for (const node of scene.all) {
-        const raw = await RawClient.connect(scene, node, scene.planted ? OFFER : {});
-        const questions = () => [...new Set(raw.asked.map(({ type }) => type))].toSorted();
+        const raw = await RawClient.connect(scene, node, scene.faultInjected ? OFFER : {});
+        const questions = () => [...new Set(raw.requests.map(({ type }) => type))].toSorted();
         await raw.upload("AppendDir", { path: PATH, content: SMALL_FILES });
         await scene.until(`server ${node} has ${PATH}`, () =>
-          questions().some((type) => !BASELINE.includes(type)) ? null : scene.lacks(node, PATH, SMALL_FILES),
+          questions().some((type) => !BASELINE.includes(type)) ? null : scene.findMismatch(node, PATH, SMALL_FILES),
         );
         same(`what server ${node} asks`, questions(), BASELINE);
-        same(`what server ${node} offers`, raw.offered, undefined);
+        same(`what server ${node} offers`, raw.serverFeatures, undefined);
       }
     },
     plant: otherwise("there", "the client offers all features", /what server 1 asks/),

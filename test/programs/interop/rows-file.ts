@@ -41,10 +41,10 @@ function edited(id: string, title: string, node: number, plant: Plant): Row {
     title,
     cluster: "so",
     async run(scene) {
-      await scene.startWith(PATH, BEFORE);
-      scene.ends(await edit(scene, "/index.html", `printf 'more\\n' >> "$1"`, node).ended, 0);
-      await scene.at("ended");
-      await scene.haveAll(PATH, changed(BEFORE, { "/index.html": "<p>one</p>\nmore\n" }));
+      await scene.startWithImage(PATH, BEFORE);
+      scene.expectStatus(await edit(scene, "/index.html", `printf 'more\\n' >> "$1"`, node).ended, 0);
+      await scene.checkpoint("ended");
+      await scene.waitForImage(PATH, changed(BEFORE, { "/index.html": "<p>one</p>\nmore\n" }));
     },
     plant,
   };
@@ -67,10 +67,10 @@ function puts(
     cluster,
     needs,
     async run(scene) {
-      await scene.startWith(PATH, before);
-      scene.ends(await put(scene, bytes, file, node).ended, 0);
-      await scene.at("ended");
-      await scene.haveAll(PATH, changed(before, { [file]: leaf }));
+      await scene.startWithImage(PATH, before);
+      scene.expectStatus(await put(scene, bytes, file, node).ended, 0);
+      await scene.checkpoint("ended");
+      await scene.waitForImage(PATH, changed(before, { [file]: leaf }));
     },
     plant,
   };
@@ -81,7 +81,7 @@ async function editTwoClusters(scene: Scene): Promise<void> {
   scene.setupAll((setup, node) => (setup.peers = node < 3 ? [1, 2] : [3, 4]));
   await scene.startAll();
   const words = ["--append", `${scene.source(BEFORE)}:${PATH}`];
-  scene.ends(await scene.client("sync", words, scene.hosts(1, 3)).ended, 0);
+  scene.expectStatus(await scene.client("sync", words, scene.hosts(1, 3)).ended, 0);
   const write = async (
     text: string,
     status: number,
@@ -91,20 +91,20 @@ async function editTwoClusters(scene: Scene): Promise<void> {
     const env = editor(scene, `printf ${text} > "$1"`);
     const asked = ["--json", "-d", PATH, "-f", "/index.html", "-t", "20s"];
     const ended = await scene.client("edit", asked, scene.hosts(...entries), { env }).ended;
-    scene.ends(ended, status);
-    await scene.haveAll(PATH, changed(BEFORE, { "/index.html": text }), nodes);
+    scene.expectStatus(ended, status);
+    await scene.waitForImage(PATH, changed(BEFORE, { "/index.html": text }), nodes);
     return ended;
   };
   await write("two", 0, [1, 3], scene.all);
   await write("theirs", 0, [3], [3, 4]);
   const ended = await write("three", 3, [1, 3], [1, 2]);
-  await scene.at("ended");
+  await scene.checkpoint("ended");
   const told = uploadsOf(ended).map(({ cluster, ok }) => `${cluster} ${ok}`);
   const expected = [`${scene.addressOf(1)} true`, `${scene.addressOf(3)} false`];
   same("the result", [resultOf(ended)["partial"], told.toSorted()], [true, expected]);
   for (const word of ["replace_doesnt_match_index", "text_kept"])
     holds(`the client says ${word}`, ended.stdout.includes(word));
-  await scene.haveAll(PATH, changed(BEFORE, { "/index.html": "theirs" }), [3, 4]);
+  await scene.waitForImage(PATH, changed(BEFORE, { "/index.html": "theirs" }), [3, 4]);
 }
 
 const UNLIKE_0612 = client("files of whole blocks and above one block in edit and put-file");
@@ -132,11 +132,11 @@ export const FILES: readonly Row[] = [
     title: "edit exits with status 0 and uploads nothing when the file is unchanged",
     cluster: "so",
     async run(scene) {
-      await scene.startWith(PATH, BEFORE);
-      await scene.at("there");
-      const script = scene.planted ? `printf x >> "$1"` : "exit 0";
-      scene.ends(await edit(scene, "/index.html", script, 2).ended, 0);
-      await scene.haveAll(PATH, BEFORE);
+      await scene.startWithImage(PATH, BEFORE);
+      await scene.checkpoint("there");
+      const script = scene.faultInjected ? `printf x >> "$1"` : "exit 0";
+      scene.expectStatus(await edit(scene, "/index.html", script, 2).ended, 0);
+      await scene.waitForImage(PATH, BEFORE);
     },
     plant: otherwise("there", "the editor changes a byte", /has other bytes/),
   },
@@ -145,12 +145,12 @@ export const FILES: readonly Row[] = [
     title: "edit fails and uploads nothing when the editor fails",
     cluster: "so",
     async run(scene) {
-      await scene.startWith(PATH, BEFORE);
-      await scene.at("there");
-      const script = scene.planted ? `printf x >> "$1"` : `printf x >> "$1"; exit 1`;
+      await scene.startWithImage(PATH, BEFORE);
+      await scene.checkpoint("there");
+      const script = scene.faultInjected ? `printf x >> "$1"` : `printf x >> "$1"; exit 1`;
       const { status } = await edit(scene, "/index.html", script, 1).ended;
       if (status === 0) wrong("the client ended with 0");
-      await scene.haveAll(PATH, BEFORE);
+      await scene.waitForImage(PATH, BEFORE);
     },
     plant: otherwise("there", "the editor does not fail", /ended with 0/),
   },
@@ -160,18 +160,18 @@ export const FILES: readonly Row[] = [
     cluster: "so",
     async run(scene) {
       const after = site("two");
-      await scene.startWith(PATH, BEFORE);
+      await scene.startWithImage(PATH, BEFORE);
       const [begun, go] = [scene.path("begun"), scene.path("go")];
       const script = `touch ${begun}; while [ ! -e ${go} ]; do sleep 0.05; done; printf x >> "$1"`;
       const running = edit(scene, "/index.html", script, 1);
       await scene.until("the editor runs", () => (existsSync(begun) ? null : "not yet"));
-      await scene.at("editing");
-      if (!scene.planted) await scene.upload("replace", after, PATH, scene.hosts(2));
-      if (!scene.planted) await scene.haveAll(PATH, after);
+      await scene.checkpoint("editing");
+      if (!scene.faultInjected) await scene.upload("replace", after, PATH, scene.hosts(2));
+      if (!scene.faultInjected) await scene.waitForImage(PATH, after);
       writeFileSync(go, "");
-      scene.ends(await running.ended, 3);
+      scene.expectStatus(await running.ended, 3);
       await pause(POLL_MS);
-      await scene.haveAll(PATH, after);
+      await scene.waitForImage(PATH, after);
     },
     plant: otherwise("editing", "no upload replaces it", /ended with 0/),
   },
@@ -207,11 +207,11 @@ export const FILES: readonly Row[] = [
     title: "put-file fails when a parent of the path is a file",
     cluster: "so",
     async run(scene) {
-      await scene.startWith(PATH, BEFORE);
-      await scene.at("there");
-      const { status } = await put(scene, "x", scene.planted ? "/x" : "/index.html/x", 1).ended;
+      await scene.startWithImage(PATH, BEFORE);
+      await scene.checkpoint("there");
+      const { status } = await put(scene, "x", scene.faultInjected ? "/x" : "/index.html/x", 1).ended;
       if (status === 0) wrong("the client ended with 0");
-      await scene.haveAll(PATH, BEFORE);
+      await scene.waitForImage(PATH, BEFORE);
     },
     plant: otherwise("there", "no parent of the path is a file", /ended with 0/),
   },
@@ -248,14 +248,14 @@ export const FILES: readonly Row[] = [
     needs: client("an end where a directory is absent; 0.6.12 waits for ever"),
     async run(scene) {
       await scene.startAll();
-      await scene.at("started");
-      scene.ends(await edit(scene, "/index.html", "exit 0", 1).ended, 3);
+      await scene.checkpoint("started");
+      scene.expectStatus(await edit(scene, "/index.html", "exit 0", 1).ended, 3);
     },
     plant: {
       at: "started",
       what: "the directory exists",
       act: (scene) => scene.upload("append", BEFORE, PATH, scene.hosts(1)),
-      says: /ended with 0/,
+      expectedError: /ended with 0/,
     },
   },
   {
@@ -263,12 +263,12 @@ export const FILES: readonly Row[] = [
     title: "both implementations survive an edit of a file that does not exist",
     cluster: "so",
     async run(scene) {
-      await scene.startWith(PATH, BEFORE);
+      await scene.startWithImage(PATH, BEFORE);
       const { status } = await edit(scene, "/no-such-file", `printf x >> "$1"`, 2).ended;
       if (status === 0) wrong("the client ended with 0");
-      await scene.at("ended");
+      await scene.checkpoint("ended");
       for (const node of scene.all) await scene.page(node, "/status/");
-      await scene.haveAll(PATH, BEFORE);
+      await scene.waitForImage(PATH, BEFORE);
     },
     plant: killed("ended", 1),
   },

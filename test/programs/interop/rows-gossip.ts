@@ -24,26 +24,26 @@ export const GOSSIPS: readonly Row[] = [
       const list = ["/another", "/site"];
       for (const node of scene.all) {
         await scene.until(`server ${node} tells its list`, () => {
-          peer.beat(node, null);
-          const told = peer.heard(node, "ConfigSync").map(({ body }) => body.get("paths"));
+          peer.sendHeartbeat(node, null);
+          const told = peer.receivedFrom(node, "ConfigSync").map(({ body }) => body.get("paths"));
           return told.some((paths) => JSON.stringify(paths) === JSON.stringify(list))
             ? null
             : JSON.stringify(told);
         });
         await pause(POLL_MS);
-        const before = peer.heard(node, "ConfigSync").length;
-        const right = scene.planted ? null : configHash(list);
+        const before = peer.receivedFrom(node, "ConfigSync").length;
+        const right = scene.faultInjected ? null : configHash(list);
         for (let look = 0; look < 40; look++) {
-          if (look % 10 === 0) peer.beat(node, right);
+          if (look % 10 === 0) peer.sendHeartbeat(node, right);
           await pause(POLL_MS);
         }
-        same(`lists of server ${node} after it was known`, peer.heard(node, "ConfigSync").length, before);
+        same(`lists of server ${node} after it was known`, peer.receivedFrom(node, "ConfigSync").length, before);
       }
     },
     {
       what: "the peer never echoes the hash",
       act: () => undefined,
-      says: /lists of server 1 after it was known/,
+      expectedError: /lists of server 1 after it was known/,
     },
     { site: {}, another: {} },
   ),
@@ -53,13 +53,13 @@ export const GOSSIPS: readonly Row[] = [
     async (scene, peer) => {
       for (const node of scene.all)
         await scene.until(`server ${node} tells the hash of /site`, () => {
-          peer.beat(node, null);
+          peer.sendHeartbeat(node, null);
           const told = peer
-            .heard(node, "BaseDirs")
+            .receivedFrom(node, "BaseDirs")
             .map(({ body }) => asHex(asMap(body.get("base_dirs")).get("/site")));
           return told.includes(listingHash(scene, node, ["current"])) ? null : told.slice(-2).join();
         });
-      const [packet] = peer.heard(1, "BaseDirs");
+      const [packet] = peer.receivedFrom(1, "BaseDirs");
       same(
         "the order of the fields",
         [...(packet?.body.keys() ?? [])],
@@ -70,7 +70,7 @@ export const GOSSIPS: readonly Row[] = [
     {
       what: "server 2 is killed",
       act: (scene) => scene.stop(2),
-      says: /server 2 tells the hash/,
+      expectedError: /server 2 tells the hash/,
     },
   ),
   gossip(
@@ -78,16 +78,16 @@ export const GOSSIPS: readonly Row[] = [
     "a server acknowledges a Complete message even if no client is waiting for it",
     async (scene, peer) => {
       for (const node of scene.all) {
-        const path = scene.planted ? "/site/elsewhere" : PATH;
+        const path = scene.faultInjected ? "/site/elsewhere" : PATH;
         await scene.until(`server ${node} acknowledges`, () => {
-          peer.beat(node, null);
-          peer.say(node, null, ["Complete", { path, image: bytesOf("ee".repeat(32)) }]);
-          const told = peer.heard(node, "CompleteAck").map(({ body }) => body.get("path"));
+          peer.sendHeartbeat(node, null);
+          peer.sendGossip(node, null, ["Complete", { path, image: bytesOf("ee".repeat(32)) }]);
+          const told = peer.receivedFrom(node, "CompleteAck").map(({ body }) => body.get("path"));
           return told.includes(PATH) ? null : `it acknowledges ${told.length} others`;
         });
       }
     },
-    { what: "the peer sends a different path", act: () => undefined, says: /server 1 acknowledges/ },
+    { what: "the peer sends a different path", act: () => undefined, expectedError: /server 1 acknowledges/ },
   ),
   gossip(
     "gossip-pulls",
@@ -96,7 +96,7 @@ export const GOSSIPS: readonly Row[] = [
       const image = imageOf(V2);
       const timestamp = Date.now();
       const signature = sign(
-        scene.planted ? scene.stranger : scene.key,
+        scene.faultInjected ? scene.unknownKey : scene.key,
         payload("/site/pulled", image.id, timestamp),
       );
       const dirs = new Map([
@@ -127,14 +127,14 @@ export const GOSSIPS: readonly Row[] = [
       const listing = bytesOf(hash(encode(dirs)));
       for (const node of scene.all)
         await scene.until(`server ${node} has /site/pulled`, () => {
-          peer.beat(node, null, { base_dirs: new Map([["/site", listing]]) });
-          return scene.lacks(node, "/site/pulled", V2);
+          peer.sendHeartbeat(node, null, { base_dirs: new Map([["/site", listing]]) });
+          return scene.findMismatch(node, "/site/pulled", V2);
         });
     },
     {
       what: "the image is signed with an unknown key",
       act: () => undefined,
-      says: /server 1 has \/site\/pulled: ENOENT/,
+      expectedError: /server 1 has \/site\/pulled: ENOENT/,
     },
   ),
 ];
@@ -153,14 +153,14 @@ function gossip(
     cluster: "so",
     async run(scene) {
       scene.setupAll((setup) => {
-        setup.peers = [1, 2, scene.hand()];
+        setup.peers = [1, 2, scene.scriptedPeerNumber()];
         setup.directories = directories;
       });
       await scene.startAll();
       await scene.upload("append", V1, PATH, scene.hosts(1), { options: ["-t", "20s"] });
-      await scene.haveAll(PATH, V1);
+      await scene.waitForImage(PATH, V1);
       const peer = await RawPeer.open(scene);
-      await scene.at("there");
+      await scene.checkpoint("there");
       await talk(scene, peer);
     },
     plant: { at: "there", ...plant },

@@ -17,7 +17,7 @@ const [V1, V2] = [site("one"), site("two")];
 const VERSIONS = Array.from({ length: 6 }, (_, at) => [`/site/v${at}`, site(`version ${at}`)] as const);
 
 async function haveVersions(scene: Scene, nodes: readonly number[]): Promise<void> {
-  for (const [path, content] of VERSIONS) await scene.haveAll(path, content, nodes);
+  for (const [path, content] of VERSIONS) await scene.waitForImage(path, content, nodes);
 }
 
 function joins(
@@ -36,13 +36,13 @@ function joins(
       await scene.startAll(first);
       const words = VERSIONS.flatMap(([path, content]) => ["--append", `${scene.source(content)}:${path}`]);
       const [entry = 1] = first;
-      scene.ends(await scene.client("sync", words, scene.hosts(entry)).ended, 0);
+      scene.expectStatus(await scene.client("sync", words, scene.hosts(entry)).ended, 0);
       await scene.upload("append", ODD, PATH, scene.hosts(entry));
-      await scene.at("before the join");
+      await scene.checkpoint("before the join");
       await scene.start(late);
       await haveVersions(scene, [late]);
-      await scene.haveAll(PATH, ODD, [late]);
-      await scene.at("joined");
+      await scene.waitForImage(PATH, ODD, [late]);
+      await scene.checkpoint("joined");
       await haveVersions(scene, [late]);
     },
     plant,
@@ -62,7 +62,7 @@ function misses(
     title,
     cluster,
     async run(scene) {
-      await scene.startWith(PATH, V1);
+      await scene.startWithImage(PATH, V1);
       await scene.stop(2, signal);
       await scene.upload("replace", V2, PATH, scene.hosts(1), {
         options: ["-e", "1s", "--early-hosts", "1", "--early-fraction", "0.1"],
@@ -70,10 +70,10 @@ function misses(
       await scene.upload("append", ODD, "/site/new", scene.hosts(1), {
         options: ["-e", "1s", "--early-hosts", "1", "--early-fraction", "0.1"],
       });
-      await scene.at("missed");
+      await scene.checkpoint("missed");
       await scene.start(2);
-      await scene.haveAll(PATH, V2);
-      await scene.haveAll("/site/new", ODD);
+      await scene.waitForImage(PATH, V2);
+      await scene.waitForImage("/site/new", ODD);
     },
     plant,
   };
@@ -86,19 +86,19 @@ function conflict(id: string, title: string, older: number, append: boolean, pla
     title,
     cluster: "so",
     async run(scene) {
-      scene.apart();
+      scene.isolateServers();
       if (append) scene.setupAll((setup) => (setup.directories = { site: { appendOnly: true } }));
       await scene.startAll();
       const newer = 3 - older;
       await scene.upload("append", V1, PATH, scene.hosts(older));
       await scene.upload("append", V2, PATH, scene.hosts(newer));
-      await scene.at("apart");
+      await scene.checkpoint("apart");
       await meet(scene);
       const [there, here]: readonly [Tree, Tree] = append ? [V1, V2] : [V2, V2];
       await scene.upload("append", ODD, "/site/after", scene.hosts(1));
-      await scene.haveAll("/site/after", ODD);
-      await scene.haveAll(PATH, there, [older]);
-      await scene.haveAll(PATH, here, [newer]);
+      await scene.waitForImage("/site/after", ODD);
+      await scene.waitForImage(PATH, there, [older]);
+      await scene.waitForImage(PATH, here, [newer]);
     },
     plant,
   };
@@ -118,7 +118,7 @@ function overtaken(node: number): Row["plant"] {
     at: "apart",
     what: `server ${node} gets an unexpected newer image`,
     act: (scene) => scene.upload("replace", site("overtaken"), PATH, scene.hosts(node)),
-    says: /has other bytes/,
+    expectedError: /has other bytes/,
   };
 }
 
@@ -156,15 +156,15 @@ export const JOINS: readonly Row[] = [
       scene.setup(1).peers = [];
       await scene.startAll([1]);
       await scene.upload("append", V1, PATH, scene.hosts(1));
-      await scene.at("before the join");
+      await scene.checkpoint("before the join");
       await scene.start(2);
-      await scene.haveAll(PATH, V1);
+      await scene.waitForImage(PATH, V1);
     },
     plant: {
       at: "before the join",
       what: "the new server lists no peers",
       act: (scene) => void (scene.setup(2).peers = []),
-      says: /server 2 has/,
+      expectedError: /server 2 has/,
     },
   },
   misses(
@@ -226,7 +226,7 @@ export const JOINS: readonly Row[] = [
     cluster: "so",
     needs: servers("a decision between equal timestamps"),
     async run(scene) {
-      scene.apart();
+      scene.isolateServers();
       await scene.startAll();
       const timestamp = Date.now();
       const [greater, smaller] = imageOf(V1).id > imageOf(V2).id ? [V1, V2] : [V2, V1];
@@ -235,14 +235,14 @@ export const JOINS: readonly Row[] = [
         [2, smaller],
       ] as const) {
         const client = await RawClient.connect(scene, node);
-        const at = scene.planted && node === 2 ? timestamp + 1 : timestamp;
+        const at = scene.faultInjected && node === 2 ? timestamp + 1 : timestamp;
         await client.append({ path: PATH, content, timestamp: at });
-        await scene.haveAll(PATH, content, [node]);
+        await scene.waitForImage(PATH, content, [node]);
         client.close();
-        await scene.at("first of two");
+        await scene.checkpoint("first of two");
       }
       await meet(scene);
-      await scene.haveAll(PATH, greater);
+      await scene.waitForImage(PATH, greater);
     },
     plant: otherwise("first of two", "the second is a millisecond newer", /has other bytes/),
   },
@@ -268,7 +268,7 @@ export const JOINS: readonly Row[] = [
     run: killedWhenSafe,
     plant: configured(
       "server 3 has another key",
-      (scene) => (scene.setup(3).masterKeys = [scene.stranger]),
+      (scene) => (scene.setup(3).masterKeys = [scene.unknownKey]),
       /server 3 has|the client/,
     ),
   },
@@ -289,7 +289,7 @@ async function killedInDownload(scene: Scene, victim: number): Promise<void> {
   const both = await Promise.all(scene.all.map((node) => RawClient.connect(scene, node)));
   const areOurs = !scene.isForeign("server") && !scene.isForeign("other-server");
   for (const client of both) {
-    client.shut((file) => file === "/held" || !areOurs);
+    client.holdBlocks((file) => file === "/held" || !areOurs);
     await client.append({ path: PATH, content, timestamp: 1_700_000_000_000 });
   }
   const root = scene.rootOf(victim);
@@ -299,13 +299,13 @@ async function killedInDownload(scene: Scene, victim: number): Promise<void> {
     return readdirSync(root).some((stage) => isWritten(`${root}/${stage}/given`)) ? null : "not yet";
   });
   await scene.stop(victim);
-  holds("a partial image is not visible", !existsSync(scene.folderOf(victim, PATH)));
+  holds("a partial image is not visible", !existsSync(scene.imageDirectoryOf(victim, PATH)));
   const served = async (): Promise<number> => (areOurs ? scene.bytesOf(3 - victim, "served") : 0);
   const before = await served();
   await scene.start(victim);
-  await scene.at("restarted");
-  for (const client of both) client.open();
-  await scene.haveAll(PATH, content);
+  await scene.checkpoint("restarted");
+  for (const client of both) client.releaseBlocks();
+  await scene.waitForImage(PATH, content);
   const again = (await served()) - before - held.length;
   holds(`server ${victim} fetches ${again} bytes again`, again <= given.length * 0.05);
 }
@@ -324,5 +324,5 @@ async function killedWhenSafe(scene: Scene): Promise<void> {
     `the client printed "safe to disconnect": ${running.log()}`,
     running.log().includes("safe to disconnect"),
   );
-  await scene.haveAll(PATH, content);
+  await scene.waitForImage(PATH, content);
 }

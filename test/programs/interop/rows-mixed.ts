@@ -52,10 +52,10 @@ function mixed({ id, title, cluster, without = {}, finders, entry, client: progr
       const more = program === undefined ? {} : { program };
       const replace = async (mode: "append" | "replace", content: Tree): Promise<void> => {
         await scene.upload(mode, content, PATH, scene.hosts(entry), more);
-        await scene.haveAll(PATH, content);
+        await scene.waitForImage(PATH, content);
       };
       await replace("append", FIRST);
-      await scene.at("appended");
+      await scene.checkpoint("appended");
       await replace("replace", SECOND);
       const had = await Promise.all(finders.map((node) => scene.bytesOf(node, "fetched")));
       await replace("replace", INSERTED);

@@ -52,8 +52,8 @@ function page(id: string, title: string, matter: (scene: Scene) => Promise<void>
     title,
     cluster: "so",
     async run(scene) {
-      await scene.startWith(PATH, V1);
-      await scene.at("there");
+      await scene.startWithImage(PATH, V1);
+      await scene.checkpoint("there");
       await matter(scene);
     },
     plant,
@@ -68,11 +68,11 @@ function during(id: string, title: string, matter: (scene: Scene) => Promise<voi
     cluster: "so",
     async run(scene) {
       await scene.startAll();
-      const client = await RawClient.holding(scene, 1, { path: PATH, content: V1 });
-      await scene.at("running");
-      if (scene.planted) {
-        client.open();
-        await scene.haveAll(PATH, V1);
+      const client = await RawClient.startStalledAppend(scene, 1, { path: PATH, content: V1 });
+      await scene.checkpoint("running");
+      if (scene.faultInjected) {
+        client.releaseBlocks();
+        await scene.waitForImage(PATH, V1);
         client.close();
       }
       await matter(scene);
@@ -97,14 +97,14 @@ function byHand(
     title,
     cluster: "so",
     async run(scene) {
-      scene.setupAll((setup) => (setup.peers = [1, 2, scene.hand()]));
+      scene.setupAll((setup) => (setup.peers = [1, 2, scene.scriptedPeerNumber()]));
       await scene.startAll();
       const peer = await RawPeer.open(scene);
       const image = imageOf(V1).id;
-      await scene.at("started");
+      await scene.checkpoint("started");
       for (const node of scene.all)
         await scene.until(`${name} of server ${node}`, async () => {
-          peer.beat(node, null, said(Buffer.from(scene.planted ? "ee".repeat(32) : image, "hex")));
+          peer.sendHeartbeat(node, null, said(Buffer.from(scene.faultInjected ? "ee".repeat(32) : image, "hex")));
           return unlike(fieldsOf(await scene.page(node, name))[peer.machine], [[PATH, image]]);
         });
     },
@@ -163,7 +163,7 @@ export const PAGES: readonly Row[] = [
       at: "there",
       what: "the state on a disk gets another date",
       act: (scene) => redate(scene, 2),
-      says: /base-dirs.* of server 2/,
+      expectedError: /base-dirs.* of server 2/,
     },
   ),
   page(
@@ -189,7 +189,7 @@ export const PAGES: readonly Row[] = [
       at: "there",
       what: "it is replaced by another image",
       act: (scene) => scene.upload("replace", site("two"), PATH, scene.hosts(1)),
-      says: /list-dir.* it shows/,
+      expectedError: /list-dir.* it shows/,
     },
   ),
   page(
@@ -209,7 +209,7 @@ export const PAGES: readonly Row[] = [
         scene.setup(1).peers = [];
         await scene.start(1);
       },
-      says: /peers.* of server 1/,
+      expectedError: /peers.* of server 1/,
     },
   ),
   page(
@@ -315,19 +315,19 @@ export const PAGES: readonly Row[] = [
     cluster: "so",
     async run(scene) {
       await scene.startAll();
-      await scene.at("started");
+      await scene.checkpoint("started");
       for (const node of scene.all) {
         for (const path of [
           "/status/?x=1",
           "/nothing/",
           "/list-dir/../etc",
-          scene.planted ? "/status/" : "/nothing",
+          scene.faultInjected ? "/status/" : "/nothing",
         ]) {
-          const { status, body } = await scene.answer(node, path);
+          const { status, body } = await scene.fetchPage(node, path);
           if (path !== "/list-dir/../etc") same(`${path} of server ${node}`, status, 404);
           if (path === "/nothing/") same("the response body", body.trim(), "Not found");
         }
-        const { type } = await scene.answer(node, "/status/");
+        const { type } = await scene.fetchPage(node, "/status/");
         holds(`a page of server ${node} is JSON`, type.startsWith("application/json"));
       }
     },

@@ -30,10 +30,10 @@ type Refusal = {
   readonly directories?: Record<string, DirectoryOptions>;
   /** Images that are committed on each server beforehand. */
   readonly before?: readonly (readonly [string, typeof V1])[];
-  readonly asks: (scene: Scene) => readonly Ask[];
+  readonly attempts: (scene: Scene) => readonly Ask[];
   /** Returns the `sync` arguments that provoke the same rejection, or null if the client cannot provoke it. */
-  readonly words?: (scene: Scene) => readonly string[] | null;
-  readonly strange?: boolean;
+  readonly syncArgs?: (scene: Scene) => readonly string[] | null;
+  readonly useUnknownKey?: boolean;
   readonly needs?: readonly Need[];
   readonly plant: Plant;
 };
@@ -54,9 +54,9 @@ function refused({
   reason,
   directories,
   before = [],
-  asks,
-  words,
-  strange = false,
+  attempts: asks,
+  syncArgs: words,
+  useUnknownKey: strange = false,
   needs = [],
   plant,
 }: Refusal): Row {
@@ -66,17 +66,17 @@ function refused({
     cluster: "so",
     needs,
     async run(scene) {
-      scene.apart();
+      scene.isolateServers();
       if (directories !== undefined) scene.setupAll((setup) => (setup.directories = { ...directories }));
       await scene.startAll();
-      const key = strange ? scene.stranger : scene.key;
+      const key = strange ? scene.unknownKey : scene.key;
       for (const node of scene.all) {
         for (const [path, content] of before) {
           await scene.upload("append", content, path, scene.hosts(node));
-          await scene.haveAll(path, content, [node]);
+          await scene.waitForImage(path, content, [node]);
         }
       }
-      await scene.at("there");
+      await scene.checkpoint("there");
       for (const node of scene.all) {
         const stored = storedOn(scene, node);
         const client = await RawClient.connect(scene, node);
@@ -86,7 +86,7 @@ function refused({
         }
         const asked = words?.(scene) ?? null;
         if (asked !== null) await throughClient(scene, node, asked, key, reason);
-        for (const [path, content] of before) await scene.haveAll(path, content, [node]);
+        for (const [path, content] of before) await scene.waitForImage(path, content, [node]);
         if (!scene.isForeign(scene.setup(node).role))
           same(`the disk of server ${node}`, storedOn(scene, node), stored);
       }
@@ -125,7 +125,7 @@ async function throughClient(
       scene.hosts(node),
       { key },
     ).ended;
-    scene.ends(ended, 3);
+    scene.expectStatus(ended, 3);
     return ended;
   };
   const { stdout, stderr } = await sync();
@@ -136,7 +136,7 @@ async function throughClient(
     .split("\n")
     .some((line) => line.includes(reason) && line.includes(scene.addressOf(node)));
   holds(`it names the server: ${stderr}`, isNamed);
-  if (key === scene.stranger)
+  if (key === scene.unknownKey)
     holds("it names the key", stderr.includes(key.publicLine.split(" ", 2).join(" ")));
   if (reason !== "dir_is_append_only") return; // The JSON output has the same shape for every reason.
   const rows = rowsOf(await sync("--json"));
@@ -157,8 +157,8 @@ export const REFUSALS: readonly Row[] = [
     id: "reject-no-config",
     title: "no_config: the base directory is not configured",
     reason: "no_config",
-    asks: () => [append("/nowhere/current"), replace("/nowhere/current"), append("/nowhere/too/deep")],
-    words: (scene) =>
+    attempts: () => [append("/nowhere/current"), replace("/nowhere/current"), append("/nowhere/too/deep")],
+    syncArgs: (scene) =>
       scene.isForeign("client") ? null : ["--replace", `${scene.source(V1)}:/nowhere/current`],
     plant: unless(
       (scene) => (scene.setup(2).directories = { site: {}, nowhere: {} }),
@@ -170,8 +170,8 @@ export const REFUSALS: readonly Row[] = [
     id: "reject-level",
     title: "config_level_mismatch: the path has the wrong depth",
     reason: "config_level_mismatch",
-    asks: () => [append("/site/too/deep"), replace("/site/too/deep")],
-    words: (scene) => ["--append", `${scene.source(V1)}:/site/too/deep`],
+    attempts: () => [append("/site/too/deep"), replace("/site/too/deep")],
+    syncArgs: (scene) => ["--append", `${scene.source(V1)}:/site/too/deep`],
     plant: unless(
       (scene) => (scene.setup(1).directories = { site: { levels: 2 } }),
       "the base directory has that depth",
@@ -182,25 +182,25 @@ export const REFUSALS: readonly Row[] = [
     id: "reject-signature",
     title: "signature_mismatch: a key that the server does not have",
     reason: "signature_mismatch",
-    asks: () => [append(PATH), replace(PATH)],
-    words: (scene) => ["--replace", `${scene.source(V1)}:${PATH}`],
-    strange: true,
+    attempts: () => [append(PATH), replace(PATH)],
+    syncArgs: (scene) => ["--replace", `${scene.source(V1)}:${PATH}`],
+    useUnknownKey: true,
     plant: {
       at: "there",
       what: "the key is in the file after all",
       act(scene) {
-        scene.setup(1).masterKeys = [scene.key, scene.stranger];
+        scene.setup(1).masterKeys = [scene.key, scene.unknownKey];
         scene.writeConfig(1);
       },
       // Either message is possible, depending on when the server rereads the file.
-      says: /the client ended with 0|expected "signature_mismatch", found null/,
+      expectedError: /the client ended with 0|expected "signature_mismatch", found null/,
     },
   }),
   refused({
     id: "reject-signature-of-other-path",
     title: "signature_mismatch: the signature is for a different path",
     reason: "signature_mismatch",
-    asks: (scene) => [append(PATH, V1, { signedPath: scene.planted ? PATH : "/site/other" })],
+    attempts: (scene) => [append(PATH, V1, { signedPath: scene.faultInjected ? PATH : "/site/other" })],
     plant: otherwise("there", "the signature is for this path", says("signature_mismatch")),
   }),
   refused({
@@ -208,13 +208,13 @@ export const REFUSALS: readonly Row[] = [
     title: "already_exists: an append over another image",
     reason: "already_exists",
     before: [[PATH, V1]],
-    asks: () => [append(PATH, V2)],
-    words: (scene) => ["--append", `${scene.source(V2)}:${PATH}`],
+    attempts: () => [append(PATH, V2)],
+    syncArgs: (scene) => ["--append", `${scene.source(V2)}:${PATH}`],
     plant: {
       at: "there",
       what: "it has become the same image meanwhile",
       act: (scene) => scene.upload("replace", V2, PATH, scene.hosts(2)),
-      says: says("already_exists"),
+      expectedError: says("already_exists"),
     },
   }),
   refused({
@@ -223,8 +223,8 @@ export const REFUSALS: readonly Row[] = [
     reason: "dir_is_append_only",
     directories: { site: { appendOnly: true } },
     before: [[PATH, V1]],
-    asks: () => [replace(PATH, V2), replace("/site/new", V2)],
-    words: (scene) => ["--replace", `${scene.source(V2)}:${PATH}`],
+    attempts: () => [replace(PATH, V2), replace("/site/new", V2)],
+    syncArgs: (scene) => ["--replace", `${scene.source(V2)}:${PATH}`],
     plant: unless(
       (scene) => (scene.setup(2).directories = { site: {} }),
       "one server's directory is not append-only",
@@ -236,13 +236,13 @@ export const REFUSALS: readonly Row[] = [
     title: "replace_doesnt_match_index: the current image is not the expected one",
     reason: "replace_doesnt_match_index",
     before: [[PATH, V1]],
-    asks: () => [replace(PATH, V2, { old: imageOf(V3).id })],
-    words: (scene) => ["--replace", `${scene.source(V2)}:${PATH}:${imageOf(V3).id}`],
+    attempts: () => [replace(PATH, V2, { old: imageOf(V3).id })],
+    syncArgs: (scene) => ["--replace", `${scene.source(V2)}:${PATH}:${imageOf(V3).id}`],
     plant: {
       at: "there",
       what: "it has become that image meanwhile",
       act: (scene) => scene.upload("replace", V3, PATH, scene.hosts(1)),
-      says: says("replace_doesnt_match_index"),
+      expectedError: says("replace_doesnt_match_index"),
     },
   }),
   refused({
@@ -250,13 +250,13 @@ export const REFUSALS: readonly Row[] = [
     title: "replace_doesnt_match_index: the path has no image",
     reason: "replace_doesnt_match_index",
     needs: servers("old_image as a condition where nothing is"),
-    asks: () => [replace(PATH, V2, { old: imageOf(V1).id })],
-    words: (scene) => ["--replace", `${scene.source(V2)}:${PATH}:${imageOf(V1).id}`],
+    attempts: () => [replace(PATH, V2, { old: imageOf(V1).id })],
+    syncArgs: (scene) => ["--replace", `${scene.source(V2)}:${PATH}:${imageOf(V1).id}`],
     plant: {
       at: "there",
       what: "that image is there",
       act: (scene) => scene.upload("append", V1, PATH, scene.hosts(1)),
-      says: says("replace_doesnt_match_index"),
+      expectedError: says("replace_doesnt_match_index"),
     },
   }),
   refused({
@@ -265,7 +265,7 @@ export const REFUSALS: readonly Row[] = [
     reason: "older_than_present",
     needs: servers("a comparison of timestamps"),
     before: [[PATH, V1]],
-    asks: (scene) => [replace(PATH, V2, { timestamp: scene.planted ? Date.now() : 1_600_000_000_000 })],
+    attempts: (scene) => [replace(PATH, V2, { timestamp: scene.faultInjected ? Date.now() : 1_600_000_000_000 })],
     plant: otherwise("there", "it was signed now", says("older_than_present")),
   }),
   refused({
@@ -273,8 +273,8 @@ export const REFUSALS: readonly Row[] = [
     title: "timestamp_in_future: a signature dated 15 minutes ahead",
     reason: "timestamp_in_future",
     needs: servers("a limit to the future"),
-    asks: (scene) => [
-      append(PATH, V2, { timestamp: Date.now() + (scene.planted ? 0 : 3 * FIVE_MINUTES_MS) }),
+    attempts: (scene) => [
+      append(PATH, V2, { timestamp: Date.now() + (scene.faultInjected ? 0 : 3 * FIVE_MINUTES_MS) }),
     ],
     plant: otherwise("there", "the timestamp is current", says("timestamp_in_future")),
   }),
@@ -283,8 +283,8 @@ export const REFUSALS: readonly Row[] = [
     title: "reserved_name: a name that 0.6.12 uses for its own files",
     reason: "reserved_name",
     needs: servers("a check of names"),
-    asks: (scene) =>
-      (scene.planted ? ["/site/x-new"] : ["/site/.x", "/site/x.new"]).map((path) => append(path)),
+    attempts: (scene) =>
+      (scene.faultInjected ? ["/site/x-new"] : ["/site/.x", "/site/x.new"]).map((path) => append(path)),
     plant: otherwise("there", "the name is not reserved", says("reserved_name")),
   }),
   refused({
@@ -292,7 +292,7 @@ export const REFUSALS: readonly Row[] = [
     title: "name_too_long: a name too long to take the prefixes and suffixes of related files",
     reason: "name_too_long",
     needs: servers("a check of names"),
-    asks: (scene) => [append(`/site/${"n".repeat(scene.planted ? 20 : 250)}`)],
+    attempts: (scene) => [append(`/site/${"n".repeat(scene.faultInjected ? 20 : 250)}`)],
     plant: otherwise("there", "the name is short", says("name_too_long")),
   }),
   {
@@ -300,13 +300,13 @@ export const REFUSALS: readonly Row[] = [
     title: "already_uploading_different_version: a different image is being downloaded",
     cluster: "so",
     async run(scene) {
-      scene.apart();
+      scene.isolateServers();
       await scene.startAll();
       for (const node of scene.all) {
-        const first = await RawClient.holding(scene, node, { path: PATH, content: V1 });
+        const first = await RawClient.startStalledAppend(scene, node, { path: PATH, content: V1 });
         const second = await RawClient.connect(scene, node);
-        await scene.at("downloading");
-        if (scene.planted) await finish(scene, first, node);
+        await scene.checkpoint("downloading");
+        if (scene.faultInjected) await finish(scene, first, node);
         same(
           `append to server ${node}`,
           await second.upload("AppendDir", { path: PATH, content: V2 }),
@@ -326,13 +326,13 @@ export const REFUSALS: readonly Row[] = [
     title: "replace_doesnt_match_index: a different image is being downloaded",
     cluster: "so",
     async run(scene) {
-      scene.apart();
+      scene.isolateServers();
       await scene.startAll();
       for (const node of scene.all) {
-        const first = await RawClient.holding(scene, node, { path: PATH, content: V1 });
+        const first = await RawClient.startStalledAppend(scene, node, { path: PATH, content: V1 });
         const second = await RawClient.connect(scene, node);
-        await scene.at("downloading");
-        const old = imageOf(scene.planted ? V1 : V3).id;
+        await scene.checkpoint("downloading");
+        const old = imageOf(scene.faultInjected ? V1 : V3).id;
         same(
           `replace at server ${node}`,
           await second.upload("ReplaceDir", { path: PATH, content: V2, old }),
@@ -349,15 +349,15 @@ export const REFUSALS: readonly Row[] = [
     cluster: "so",
     needs: servers("replaces that supersede a download"),
     async run(scene) {
-      scene.apart();
+      scene.isolateServers();
       await scene.startAll();
       for (const node of scene.all) {
-        await RawClient.holding(scene, node, { path: PATH, content: V1 });
+        await RawClient.startStalledAppend(scene, node, { path: PATH, content: V1 });
         const second = await RawClient.connect(scene, node);
-        await scene.at("downloading");
-        if (scene.planted) second.shut();
+        await scene.checkpoint("downloading");
+        if (scene.faultInjected) second.holdBlocks();
         same("replace", await second.upload("ReplaceDir", { path: PATH, content: V2 }), null);
-        await scene.haveAll(PATH, V2, [node]);
+        await scene.waitForImage(PATH, V2, [node]);
       }
     },
     plant: otherwise("downloading", "the newer upload withholds its blocks", /server 1 has .*ENOENT/),
@@ -365,6 +365,6 @@ export const REFUSALS: readonly Row[] = [
 ];
 
 async function finish(scene: Scene, client: RawClient, node: number): Promise<void> {
-  client.open();
-  await scene.haveAll(PATH, V1, [node]);
+  client.releaseBlocks();
+  await scene.waitForImage(PATH, V1, [node]);
 }

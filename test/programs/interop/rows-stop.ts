@@ -34,7 +34,7 @@ async function downloadAt(
  * Stops a release while server 1 holds it in its check hook and serves it so slowly that server 2 is still downloading.
  */
 async function stopsRelease(scene: Scene): Promise<void> {
-  await scene.startWith(PATH, BEFORE);
+  await scene.startWithImage(PATH, BEFORE);
   const settings = `${scene.configOf(1)}/server.yaml`;
   appendFileSync(settings, "");
   const usual = readFileSync(settings);
@@ -49,15 +49,15 @@ async function stopsRelease(scene: Scene): Promise<void> {
   });
   uploader.close();
   const stop = scene.client("release", ["stop", "-d", PATH, "-t", STOP_DEADLINE], scene.hosts(1));
-  scene.ends(await stop.ended, 0);
-  await scene.at("stopped");
-  await scene.haveAll(PATH, BEFORE);
+  scene.expectStatus(await stop.ended, 0);
+  await scene.checkpoint("stopped");
+  await scene.waitForImage(PATH, BEFORE);
   if (usual.length === 0) rmSync(settings);
   else writeFileSync(settings, usual);
   await reload(scene, 1);
   for (const content of [site("two"), stopped]) {
     await scene.upload("replace", content, PATH, scene.hosts(1), { options: ["-t", "25s"] });
-    await scene.haveAll(PATH, content);
+    await scene.waitForImage(PATH, content);
   }
 }
 
@@ -73,20 +73,20 @@ async function reload(scene: Scene, node: number): Promise<void> {
  * version.
  */
 async function finishesSuperseded(scene: Scene): Promise<void> {
-  await scene.startWith(PATH, BEFORE);
+  await scene.startWithImage(PATH, BEFORE);
   const slow = await RawClient.connect(scene, 2);
-  slow.shut();
+  slow.holdBlocks();
   const superseded = tree({ "/large": noise("superseded", 500_000) });
   same("the first upload", await slow.upload("ReplaceDir", { path: PATH, content: superseded }), null);
   await scene.until("server 2 requests blocks", () => (slow.count("GetBlock") > 0 ? null : "not yet"));
   const newer = site("two");
   const uploader = await RawClient.connect(scene, 1);
   same("the second upload", await uploader.upload("ReplaceDir", { path: PATH, content: newer }), null);
-  await scene.haveAll(PATH, newer, [1]);
+  await scene.waitForImage(PATH, newer, [1]);
   await pause(RECONCILE_MS);
-  slow.open();
-  await scene.at("finishing");
-  await scene.haveAll(PATH, newer);
+  slow.releaseBlocks();
+  await scene.checkpoint("finishing");
+  await scene.waitForImage(PATH, newer);
 }
 
 export const STOPS: readonly Row[] = [

@@ -19,7 +19,7 @@ const PATH = "/site/current";
 const SHORT = ["-t", "6s"];
 
 const strangers = (what: string, node: number, says: RegExp) =>
-  configured(what, (scene) => (scene.setup(node).masterKeys = [scene.stranger]), says);
+  configured(what, (scene) => (scene.setup(node).masterKeys = [scene.unknownKey]), says);
 
 /** Runs `ciruela upload -d DIR HOST:/PATH...` against both servers. */
 async function oldUpload(
@@ -30,7 +30,7 @@ async function oldUpload(
 ): Promise<void> {
   const targets = scene.hosts(...scene.all).map((host) => `${host}:${PATH}`);
   const words = ["-d", scene.source(content), ...options];
-  scene.ends(await scene.client("upload", words, targets).ended, expected);
+  scene.expectStatus(await scene.client("upload", words, targets).ended, expected);
 }
 
 function old(
@@ -49,14 +49,14 @@ function old(
       await scene.startAll();
       if (before) {
         await scene.upload("append", V2, PATH, scene.hosts(2));
-        await scene.haveAll(PATH, V2);
+        await scene.waitForImage(PATH, V2);
       }
       await oldUpload(scene, options, end);
       // Any error gives status 1, but `-x` forgives only a conflict. Success with `-x` therefore confirms the cause.
       if (end === 1) await oldUpload(scene, [...options, "-x"], 0);
-      await scene.haveAll(PATH, wins ? V1 : V2);
-      await scene.at("ended");
-      await scene.haveAll(PATH, wins ? V1 : V2);
+      await scene.waitForImage(PATH, wins ? V1 : V2);
+      await scene.checkpoint("ended");
+      await scene.waitForImage(PATH, wins ? V1 : V2);
     },
     plant: flipped("ended", before ? 1 : 2, PATH, "/index.html"),
   };
@@ -65,7 +65,7 @@ function old(
 /** Expects the client to exit with status 1. Our client must also explain the error and send nothing. */
 async function isUnusable(scene: Scene, words: readonly string[], says: string): Promise<void> {
   const ended = await scene.client("sync", words, scene.hosts(1)).ended;
-  scene.ends(ended, 1);
+  scene.expectStatus(ended, 1);
   if (scene.isForeign("client")) return;
   holds(`the client says ${says}: ${ended.stderr}`, ended.stderr.includes(says));
   same("its stdout, and the images", [ended.stdout, readdirSync(scene.rootOf(1))], ["", []]);
@@ -84,7 +84,7 @@ async function besideDeadCluster(scene: Scene): Promise<void> {
   const hosts = scene.hosts(1, 2, 3, 4).map((host) => `${host}:${scene.port}`);
   const [good, dead] = [hosts.slice(0, 2), hosts.slice(2)];
   const ended = await scene.client("sync", ["--json", ...words, "-m"], ["--", ...good, "--", ...dead]).ended;
-  scene.ends(ended, 3);
+  scene.expectStatus(ended, 3);
   const { ok, partial, status } = resultOf(ended);
   same("the result, and stderr", [ok, partial, status, ended.stderr], [false, true, 3, ""]);
   const told = uploadsOf(ended).map((each) =>
@@ -107,7 +107,7 @@ async function besideDeadCluster(scene: Scene): Promise<void> {
         `a row names server ${node}`,
         hasRow({ type: "received", path, machine_id: scene.setup(node).machine }),
       );
-    await scene.haveAll(path, content, [1, 2]);
+    await scene.waitForImage(path, content, [1, 2]);
   }
 }
 
@@ -128,11 +128,11 @@ export const SYNCS: readonly Row[] = [
         "--replace",
         `${c}:/site/c`,
       ];
-      scene.ends(await scene.client("sync", words, scene.hosts(1)).ended, 0);
-      await scene.at("sent");
-      await scene.haveAll("/site/a", V1);
-      await scene.haveAll("/site/b", V2);
-      await scene.haveAll("/site/c", V3);
+      scene.expectStatus(await scene.client("sync", words, scene.hosts(1)).ended, 0);
+      await scene.checkpoint("sent");
+      await scene.waitForImage("/site/a", V1);
+      await scene.waitForImage("/site/b", V2);
+      await scene.waitForImage("/site/c", V3);
     },
     plant: removed("sent", 2, "/site/b", "/data/own"),
   },
@@ -143,9 +143,9 @@ export const SYNCS: readonly Row[] = [
     async run(scene) {
       await scene.startAll();
       await scene.upload("append", V1, PATH, scene.hosts(1, 2));
-      await scene.haveAll(PATH, V1);
-      await scene.at("sent");
-      await scene.haveAll(PATH, V1);
+      await scene.waitForImage(PATH, V1);
+      await scene.checkpoint("sent");
+      await scene.waitForImage(PATH, V1);
     },
     plant: flipped("sent", 3, PATH, "/run"),
   },
@@ -157,12 +157,12 @@ export const SYNCS: readonly Row[] = [
       scene.setupAll((setup, node) => (setup.peers = node < 3 ? [1, 2] : [3, 4]));
       await scene.startAll();
       const upload = ["-m", "--append", `${scene.source(V1)}:${PATH}`];
-      scene.ends(
+      scene.expectStatus(
         await scene.client("sync", [...upload, ...SHORT], ["--", ...scene.hosts(1), "--", ...scene.hosts(3)])
           .ended,
         0,
       );
-      await scene.haveAll(PATH, V1);
+      await scene.waitForImage(PATH, V1);
     },
     plant: strangers("one of the clusters has another key", 3, /the client ended with 3/),
   },
@@ -182,8 +182,8 @@ export const SYNCS: readonly Row[] = [
       scene.setup(2).directories = { other: {} };
       await scene.startAll();
       await scene.upload("append", V1, PATH, scene.hosts(1, 2, 3));
-      await scene.haveAll(PATH, V1, [1, 3]);
-      holds("server 2 has no image", scene.lacks(2, PATH, V1) !== null);
+      await scene.waitForImage(PATH, V1, [1, 3]);
+      holds("server 2 has no image", scene.findMismatch(2, PATH, V1) !== null);
     },
     plant: configured(
       "the directory is configured there too",
@@ -204,9 +204,9 @@ export const SYNCS: readonly Row[] = [
       );
       await scene.stop(3);
       const early = ["-e", "2s", "--early-hosts", "1", "--early-fraction", "0.5", "-t", "20s"];
-      await scene.at("one is down");
+      await scene.checkpoint("one is down");
       await scene.upload("append", V1, PATH, scene.hosts(1, 2), { options: early });
-      await scene.haveAll(PATH, V1, [1, 2]);
+      await scene.waitForImage(PATH, V1, [1, 2]);
     },
     plant: killed("one is down", 2),
   },
@@ -222,15 +222,15 @@ export const SYNCS: readonly Row[] = [
           : "not yet",
       );
       await scene.stop(2);
-      await scene.at("one is down");
-      scene.ends(await scene.sync("append", V1, PATH, scene.hosts(1), { options: ["-t", "4s"] }), 3);
-      await scene.haveAll(PATH, V1, [1]);
+      await scene.checkpoint("one is down");
+      scene.expectStatus(await scene.sync("append", V1, PATH, scene.hosts(1), { options: ["-t", "4s"] }), 3);
+      await scene.waitForImage(PATH, V1, [1]);
     },
     plant: {
       at: "one is down",
       what: "the stopped server restarts",
       act: (scene) => scene.start(2),
-      says: /the client ended with 0/,
+      expectedError: /the client ended with 0/,
     },
   },
   {
@@ -242,8 +242,8 @@ export const SYNCS: readonly Row[] = [
       await scene.startAll();
       await scene.upload("append", V1, "/site/app/v1", scene.hosts(1), { options: SHORT });
       await scene.upload("append", V2, "/site/app/v2", scene.hosts(2), { options: SHORT });
-      await scene.haveAll("/site/app/v1", V1);
-      await scene.haveAll("/site/app/v2", V2);
+      await scene.waitForImage("/site/app/v1", V1);
+      await scene.waitForImage("/site/app/v2", V2);
     },
     plant: configured(
       "server 1 has one level",
@@ -260,9 +260,9 @@ export const SYNCS: readonly Row[] = [
       await scene.startAll();
       await scene.upload("append", V1, "/site/v1", scene.hosts(1));
       await scene.upload("append", V2, "/site/v2", scene.hosts(2));
-      await scene.haveAll("/site/v1", V1);
-      await scene.at("sent");
-      await scene.haveAll("/site/v2", V2);
+      await scene.waitForImage("/site/v1", V1);
+      await scene.checkpoint("sent");
+      await scene.waitForImage("/site/v2", V2);
     },
     plant: removed("sent", 1, "/site/v2", "/current"),
   },
@@ -278,7 +278,7 @@ export const SYNCS: readonly Row[] = [
       });
       await scene.startAll();
       await scene.upload("append", V1, PATH, scene.hosts(1), { key: writer, options: SHORT });
-      await scene.haveAll(PATH, V1);
+      await scene.waitForImage(PATH, V1);
     },
     plant: configured(
       "one server does not name that file",
@@ -294,8 +294,8 @@ export const SYNCS: readonly Row[] = [
       await scene.startAll();
       const words = ["-k", "DEPLOY_KEY", "--append", `${scene.source(V1)}:${PATH}`, ...SHORT];
       const env = { DEPLOY_KEY: scene.key.privateText };
-      scene.ends(await scene.client("sync", words, scene.hosts(1), { key: null, env }).ended, 0);
-      await scene.haveAll(PATH, V1);
+      scene.expectStatus(await scene.client("sync", words, scene.hosts(1), { key: null, env }).ended, 0);
+      await scene.waitForImage(PATH, V1);
     },
     plant: strangers("the servers have another key", 1, /the client ended with 3/),
   },
@@ -307,8 +307,8 @@ export const SYNCS: readonly Row[] = [
       await scene.startAll();
       const words = ["--append", `${scene.source(V1)}:${PATH}`, ...SHORT];
       const env = { CIRUELA_KEY: scene.key.privateText };
-      scene.ends(await scene.client("sync", words, scene.hosts(2), { key: null, env }).ended, 0);
-      await scene.haveAll(PATH, V1);
+      scene.expectStatus(await scene.client("sync", words, scene.hosts(2), { key: null, env }).ended, 0);
+      await scene.waitForImage(PATH, V1);
     },
     plant: strangers("the servers have another key", 2, /the client ended with 3/),
   },
@@ -318,9 +318,9 @@ export const SYNCS: readonly Row[] = [
     cluster: "so",
     async run(scene) {
       await scene.startAll();
-      const words = ["-i", scene.stranger.file, "--append", `${scene.source(V1)}:${PATH}`, ...SHORT];
-      scene.ends(await scene.client("sync", words, scene.hosts(1)).ended, 0);
-      await scene.haveAll(PATH, V1);
+      const words = ["-i", scene.unknownKey.file, "--append", `${scene.source(V1)}:${PATH}`, ...SHORT];
+      scene.expectStatus(await scene.client("sync", words, scene.hosts(1)).ended, 0);
+      await scene.waitForImage(PATH, V1);
     },
     plant: configured(
       "no server has either key",
@@ -335,15 +335,15 @@ export const SYNCS: readonly Row[] = [
     async run(scene) {
       await scene.startAll();
       const words = ["-i", scene.path("no-such-key"), "--append", `${scene.source(V1)}:${PATH}`, ...SHORT];
-      await scene.at("asked");
-      scene.ends(await scene.client("sync", words, scene.hosts(1), { key: null }).ended, 2);
-      holds("nothing was uploaded", scene.lacks(1, PATH, V1) !== null);
+      await scene.checkpoint("asked");
+      scene.expectStatus(await scene.client("sync", words, scene.hosts(1), { key: null }).ended, 2);
+      holds("nothing was uploaded", scene.findMismatch(1, PATH, V1) !== null);
     },
     plant: {
       at: "asked",
       what: "the key file exists",
       act: (scene) => void scene.newKey("no-such-key"),
-      says: /the client ended with 3/,
+      expectedError: /the client ended with 3/,
     },
   },
   {
@@ -353,7 +353,7 @@ export const SYNCS: readonly Row[] = [
     async run(scene) {
       await scene.startAll();
       const source = scene.source(V1);
-      await scene.at("scanned");
+      await scene.checkpoint("scanned");
       const words = ["--append", `${source}-gone:${PATH}`, ...SHORT];
       await isUnusable(scene, words, `${source}-gone`);
     },
@@ -361,7 +361,7 @@ export const SYNCS: readonly Row[] = [
       at: "scanned",
       what: "the source exists",
       act: (scene) => renameSync(scene.path("source-1"), scene.path("source-1-gone")),
-      says: /the client ended with 0/,
+      expectedError: /the client ended with 0/,
     },
   },
   {
@@ -377,7 +377,7 @@ export const SYNCS: readonly Row[] = [
       ] as const;
       for (const [path, says] of wrongs.slice(0, scene.isForeign("client") ? 1 : undefined))
         await isUnusable(scene, ["--append", `${scene.source(V1)}:${path}`, ...SHORT], says);
-      await scene.at("refused");
+      await scene.checkpoint("refused");
       for (const node of scene.all) await scene.page(node, "/status/");
     },
     plant: killed("refused", 2),
@@ -398,11 +398,11 @@ export const SYNCS: readonly Row[] = [
     title: "--version and --help exit with status 0",
     cluster: "s",
     async run(scene) {
-      await scene.at("begun");
+      await scene.checkpoint("begun");
       for (const word of ["--version", "--help"]) {
-        const ended = await scene.client(scene.planted ? "--no-such-option" : word, [], [], { key: null })
+        const ended = await scene.client(scene.faultInjected ? "--no-such-option" : word, [], [], { key: null })
           .ended;
-        scene.ends(ended, 0);
+        scene.expectStatus(ended, 0);
         holds(`${word} says something`, `${ended.stdout}${ended.stderr}`.trim() !== "");
       }
     },

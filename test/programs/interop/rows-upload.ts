@@ -38,9 +38,9 @@ function spread(
     title,
     cluster,
     async run(scene) {
-      await scene.startWith(PATH, content, entry);
-      await scene.at("spread");
-      await scene.haveAll(PATH, content);
+      await scene.startWithImage(PATH, content, entry);
+      await scene.checkpoint("spread");
+      await scene.waitForImage(PATH, content);
     },
     plant,
   };
@@ -52,11 +52,11 @@ function replaced(id: string, title: string, first: number, second: number, plan
     title,
     cluster: "so",
     async run(scene) {
-      await scene.startWith(PATH, V1, first);
+      await scene.startWithImage(PATH, V1, first);
       await scene.upload("replace", V2, PATH, scene.hosts(second));
-      await scene.haveAll(PATH, V2);
-      await scene.at("replaced");
-      await scene.haveAll(PATH, V2);
+      await scene.waitForImage(PATH, V2);
+      await scene.checkpoint("replaced");
+      await scene.waitForImage(PATH, V2);
     },
     plant,
   };
@@ -67,14 +67,14 @@ const conditional = (id: string, title: string, entry: number, plant: Row["plant
   title,
   cluster: "so",
   async run(scene) {
-    await scene.startWith(PATH, V1);
+    await scene.startWithImage(PATH, V1);
     const old = good ? imageOf(V1).id : imageOf(V2).id;
     const ended = await scene.sync("replace", V2, `${PATH}:${old}`, scene.hosts(entry), {
       options: ["-t", "6s"],
     });
-    scene.ends(ended, good ? 0 : 3);
-    await scene.at("ended");
-    await scene.haveAll(PATH, good ? V2 : V1);
+    scene.expectStatus(ended, good ? 0 : 3);
+    await scene.checkpoint("ended");
+    await scene.waitForImage(PATH, good ? V2 : V1);
   },
   plant,
 });
@@ -199,28 +199,28 @@ export const UPLOADS: readonly Row[] = [
     title: "appending the same image again adds the newer signature to its state",
     cluster: "so",
     async run(scene) {
-      await scene.startWith(PATH, V1);
+      await scene.startWithImage(PATH, V1);
       const newest = () =>
         Math.max(
           0,
           ...(readState(stateFile(scene.dbOf(2), PATH))?.signatures ?? []).map(({ timestamp }) => timestamp),
         );
       const before = newest();
-      await scene.at("there");
-      scene.ends(await scene.sync("append", V1, PATH, scene.hosts(2), { options: ["-t", "10s"] }), 0);
+      await scene.checkpoint("there");
+      scene.expectStatus(await scene.sync("append", V1, PATH, scene.hosts(2), { options: ["-t", "10s"] }), 0);
       await scene.until("server 2 has the newer signature", () =>
         newest() > before ? null : `its newest is still of ${before}`,
       );
-      await scene.haveAll(PATH, V1);
+      await scene.waitForImage(PATH, V1);
     },
     plant: {
       at: "there",
       what: "the server no longer accepts the key",
       act(scene) {
-        scene.setup(2).masterKeys = [scene.stranger];
+        scene.setup(2).masterKeys = [scene.unknownKey];
         scene.writeConfig(2);
       },
-      says: /the client ended with 3/,
+      expectedError: /the client ended with 3/,
     },
   },
   {
@@ -230,8 +230,8 @@ export const UPLOADS: readonly Row[] = [
     async run(scene) {
       await scene.startAll();
       await scene.upload("append-weak", V1, PATH, scene.hosts(1));
-      await scene.at("sent");
-      await scene.haveAll(PATH, V1);
+      await scene.checkpoint("sent");
+      await scene.waitForImage(PATH, V1);
     },
     plant: removed("sent", 1, PATH, "/data/own"),
   },
@@ -240,16 +240,16 @@ export const UPLOADS: readonly Row[] = [
     title: "a weak append over a different image succeeds and changes nothing",
     cluster: "so",
     async run(scene) {
-      await scene.startWith(PATH, V1);
-      await scene.at("there");
+      await scene.startWithImage(PATH, V1);
+      await scene.checkpoint("there");
       for (const node of scene.all) await scene.upload("append-weak", V2, PATH, scene.hosts(node));
-      await scene.haveAll(PATH, V1);
+      await scene.waitForImage(PATH, V1);
     },
     plant: {
       at: "there",
       what: "another client replaces it meanwhile",
       act: (scene) => scene.upload("replace", V2, PATH, scene.hosts(1)),
-      says: /has other bytes|is not in the tree/,
+      expectedError: /has other bytes|is not in the tree/,
     },
   },
   {
@@ -257,30 +257,30 @@ export const UPLOADS: readonly Row[] = [
     title: "unchanged files keep their inodes across a replace on both implementations",
     cluster: "so",
     async run(scene) {
-      await scene.startWith(PATH, V1);
-      await scene.at("there");
+      await scene.startWithImage(PATH, V1);
+      await scene.checkpoint("there");
       await keepsInode(scene, "replace", PATH);
     },
-    plant: { ...flipped("there", 2, PATH, "/data/same"), says: /inodes of unchanged files/ },
+    plant: { ...flipped("there", 2, PATH, "/data/same"), expectedError: /inodes of unchanged files/ },
   },
   {
     id: "hard-links-append",
     title: "an append hard-links files shared with a sibling image on both implementations",
     cluster: "so",
     async run(scene) {
-      await scene.startWith(PATH, V1);
-      await scene.at("there");
+      await scene.startWithImage(PATH, V1);
+      await scene.checkpoint("there");
       await keepsInode(scene, "append", "/site/next");
     },
-    plant: { ...flipped("there", 1, PATH, "/data/same"), says: /inodes of unchanged files/ },
+    plant: { ...flipped("there", 1, PATH, "/data/same"), expectedError: /inodes of unchanged files/ },
   },
 ];
 
 async function keepsInode(scene: Scene, mode: "append" | "replace", path: string): Promise<void> {
-  const inode = (node: number, where: string) => statSync(`${scene.folderOf(node, where)}/data/same`).ino;
+  const inode = (node: number, where: string) => statSync(`${scene.imageDirectoryOf(node, where)}/data/same`).ino;
   const before = scene.all.map((node) => inode(node, PATH));
   await scene.upload(mode, V2, path, scene.hosts(1));
-  await scene.haveAll(path, V2);
+  await scene.waitForImage(path, V2);
   same(
     "inodes of unchanged files",
     scene.all.map((node) => inode(node, path)),
@@ -289,6 +289,6 @@ async function keepsInode(scene: Scene, mode: "append" | "replace", path: string
   for (const node of scene.all)
     holds(
       `/index.html of server ${node} is new`,
-      statSync(`${scene.folderOf(node, path)}/index.html`).size > 0,
+      statSync(`${scene.imageDirectoryOf(node, path)}/index.html`).size > 0,
     );
 }

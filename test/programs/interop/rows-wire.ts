@@ -34,13 +34,13 @@ function asks(
     cluster: "so",
     needs,
     async run(scene) {
-      scene.apart();
+      scene.isolateServers();
       await scene.startAll();
       for (const node of scene.all) {
         await scene.upload("append", V1, PATH, scene.hosts(node));
-        await scene.haveAll(PATH, V1, [node]);
+        await scene.waitForImage(PATH, V1, [node]);
       }
-      await scene.at("there");
+      await scene.checkpoint("there");
       for (const node of scene.all) await ask(scene, await RawClient.connect(scene, node), node);
     },
     plant,
@@ -51,7 +51,7 @@ const replaced = (node: number, says: RegExp): Plant => ({
   at: "there",
   what: `server ${node} gets another image`,
   act: (scene) => scene.upload("replace", V2, PATH, scene.hosts(node)),
-  says,
+  expectedError: says,
 });
 
 function upgrade(
@@ -89,7 +89,7 @@ export const WIRES: readonly Row[] = [
     "wire-handshake",
     "the handshake returns 101 with the RFC 6455 accept key, and no subprotocol or extension",
     async (scene, _, node) => {
-      const key = scene.planted ? { "Sec-WebSocket-Key": "AAAAAAAAAAAAAAAAAAAAAA==" } : KEY;
+      const key = scene.faultInjected ? { "Sec-WebSocket-Key": "AAAAAAAAAAAAAAAAAAAAAA==" } : KEY;
       const good = await upgrade(scene, node, {
         ...key,
         ...VERSION,
@@ -117,7 +117,7 @@ export const WIRES: readonly Row[] = [
     async (scene, client) => {
       client.socket.ping("are you there");
       await scene.until("the pong comes", () =>
-        client.pongs.includes(scene.planted ? "nobody" : "are you there") ? null : client.pongs.join(),
+        client.pongs.includes(scene.faultInjected ? "nobody" : "are you there") ? null : client.pongs.join(),
       );
     },
     otherwise("there", "the row expects a different payload", /the pong comes/),
@@ -130,7 +130,7 @@ export const WIRES: readonly Row[] = [
       client.socket.send(Buffer.from("ff00ff", "hex"));
       client.socket.send(encode([1, "NoSuchRequest", 77, map({})]));
       client.socket.send(encode([7, "GetBaseDir", 78, map({})]));
-      if (scene.planted) client.close();
+      if (scene.faultInjected) client.close();
       const listing = await client.get("GetBaseDir", { path: "/site" });
       same(`names at server ${node}`, [...asMap(listing.get("dirs")).keys()], ["current"]);
     },
@@ -150,7 +150,7 @@ export const WIRES: readonly Row[] = [
       );
       same(
         "of no image",
-        (await client.ask("GetIndex", { id: bytesOf("ee".repeat(32)), hint: PATH })).kind,
+        (await client.request("GetIndex", { id: bytesOf("ee".repeat(32)), hint: PATH })).kind,
         "error",
       );
     },
@@ -158,7 +158,7 @@ export const WIRES: readonly Row[] = [
       at: "there",
       what: "the index on the disk of server 2 is another one",
       act: (scene) => writeFileSync(indexFile(scene.dbOf(2), imageOf(V1).id), imageOf(V2).index),
-      says: /GetIndex was answered with an error|the hash of the index/,
+      expectedError: /GetIndex was answered with an error|the hash of the index/,
     },
   ),
   asks(
@@ -187,7 +187,7 @@ export const WIRES: readonly Row[] = [
       const [digest, { file, offset, bytes }] = blockOf(FILE);
       const found = await client.get("GetBlock", { hash: bytesOf(digest), hint: [PATH, file, offset] });
       same("the hash of the block", hash(found.get("data") as Buffer), hash(bytes));
-      const answer = await client.ask("GetBlock", { hash: bytesOf(digest), hint: null });
+      const answer = await client.request("GetBlock", { hash: bytesOf(digest), hint: null });
       same("without a hint", answer, {
         kind: "error",
         text: "Hint is required for fetching blocks from server",
@@ -200,10 +200,10 @@ export const WIRES: readonly Row[] = [
     "GetBlock rejects a hint that points outside the image",
     async (scene, client) => {
       const [digest] = blockOf(FILE);
-      const file = scene.planted ? FILE : "/../../../config/master.key";
+      const file = scene.faultInjected ? FILE : "/../../../config/master.key";
       same(
         "an escape",
-        (await client.ask("GetBlock", { hash: bytesOf(digest), hint: [PATH, file, 0] })).kind,
+        (await client.request("GetBlock", { hash: bytesOf(digest), hint: [PATH, file, 0] })).kind,
         "error",
       );
     },
@@ -222,14 +222,14 @@ export const WIRES: readonly Row[] = [
         [64, 64],
       );
       same("the hash of the listing", hash(encode(found.get("dirs"))), listingHash(scene, node, ["current"]));
-      const none = await client.ask("GetBaseDir", { path: "/nowhere" });
+      const none = await client.request("GetBaseDir", { path: "/nowhere" });
       same("of a directory that is not configured", none, { kind: "error", text: "No such config" });
     },
     {
       at: "there",
       what: "server 1 has one image more",
       act: (scene) => scene.upload("append", V2, "/site/more", scene.hosts(1)),
-      says: /the hash of the listing/,
+      expectedError: /the hash of the listing/,
     },
   ),
   asks(
@@ -237,8 +237,8 @@ export const WIRES: readonly Row[] = [
     "uploading an image that the server already has triggers ReceivedImage, before or after the response",
     async (scene, client, node) => {
       await client.append({ path: PATH, content: V1 });
-      await scene.until("a notice comes", () => (client.notices.length > 0 ? null : "there is none"));
-      const [first] = client.notices;
+      await scene.until("a notice comes", () => (client.notifications.length > 0 ? null : "there is none"));
+      const [first] = client.notifications;
       same("the first notice", first?.type, "ReceivedImage");
       const { fields } = first ?? wrong("there is no notice");
       const told = [
@@ -264,11 +264,11 @@ export const WIRES: readonly Row[] = [
     cluster: "so",
     async run(scene) {
       await scene.startAll();
-      await scene.at("started");
+      await scene.checkpoint("started");
       const client = await RawClient.connect(scene, 1);
       await client.append({ path: PATH, content: V1 });
       await scene.until("server 2 is forwarded", () => {
-        const told = client.notices
+        const told = client.notifications
           .filter(({ fields }) => fields.get("forwarded") === true)
           .map(({ fields }) => [
             asHex(fields.get("machine_id")),
@@ -283,7 +283,7 @@ export const WIRES: readonly Row[] = [
       at: "started",
       what: "server 2 is killed",
       act: (scene) => scene.stop(2),
-      says: /server 2 is forwarded/,
+      expectedError: /server 2 is forwarded/,
     },
   },
   {
@@ -291,15 +291,15 @@ export const WIRES: readonly Row[] = [
     title: "a corrupt block is requested again and never written",
     cluster: "so",
     async run(scene) {
-      scene.apart();
+      scene.isolateServers();
       await scene.startAll();
       for (const node of scene.all) {
         const client = await RawClient.connect(scene, node);
         let left = 1; // Corrupt only one block, because three at once would make our server back off for 30 s.
-        await scene.at("started");
-        client.spoil = () => (left-- > 0 || scene.planted ? Buffer.from("poison") : null);
+        await scene.checkpoint("started");
+        client.corruptBlock = () => (left-- > 0 || scene.faultInjected ? Buffer.from("poison") : null);
         await client.append({ path: PATH, content: V1 });
-        await scene.haveAll(PATH, V1, [node]);
+        await scene.waitForImage(PATH, V1, [node]);
       }
     },
     plant: otherwise("started", "every block is corrupt", /server 1 has .*ENOENT/),
@@ -310,18 +310,18 @@ export const WIRES: readonly Row[] = [
     cluster: "so",
     needs: servers("a check of indexes against the image id"),
     async run(scene) {
-      scene.apart();
+      scene.isolateServers();
       await scene.startAll();
-      await scene.at("started");
+      await scene.checkpoint("started");
       for (const node of scene.all) {
         const client = await RawClient.connect(scene, node);
-        if (!scene.planted) client.falseIndex = imageOf(V2).index;
+        if (!scene.faultInjected) client.falseIndex = imageOf(V2).index;
         await client.append({ path: PATH, content: V1 });
         await scene.until("it asks for the index", () =>
-          client.count("GetIndex") > 1 || scene.planted ? null : "not yet",
+          client.count("GetIndex") > 1 || scene.faultInjected ? null : "not yet",
         );
         await pause(1_000);
-        holds(`server ${node} has taken nothing`, scene.lacks(node, PATH, V1) !== null);
+        holds(`server ${node} has taken nothing`, scene.findMismatch(node, PATH, V1) !== null);
       }
     },
     plant: otherwise("started", "the index is correct", /server 1 has taken nothing/),

@@ -106,9 +106,9 @@ async function runRow(row: Row, number: number, options: RunOptions): Promise<Ou
     timer = setTimeout(() => fail(new Wrong(`the row does not end in ${ROW_MS / 1_000} s`)), ROW_MS);
   });
   try {
-    await Promise.race([row.run(scene).then(() => scene.alive()), late]);
+    await Promise.race([row.run(scene).then(() => scene.assertAlive()), late]);
     if (plant === null) return { kind: "green" };
-    return red(scene, scene.planted ? `stays green although ${plant.what}` : `never comes to ${plant.at}`);
+    return red(scene, scene.faultInjected ? `stays green although ${plant.what}` : `never comes to ${plant.at}`);
   } catch (error) {
     if (!(error instanceof Wrong)) return red(scene, `a bug of the suite: ${describe(error)}`);
     return plant === null ? red(scene, error.message) : judgePlant(scene, plant, error.message);
@@ -121,13 +121,13 @@ async function runRow(row: Row, number: number, options: RunOptions): Promise<Ou
 
 /** Under `--plant`, a row passes if its fault was injected and caused the expected failure message. */
 function judgePlant(scene: Scene, plant: Plant, why: string): Outcome {
-  if (!scene.planted) return red(scene, `fails before ${plant.what}: ${why}`);
-  if (!plant.says.test(why)) return red(scene, `${plant.what}, and the judge says another thing: ${why}`);
+  if (!scene.faultInjected) return red(scene, `fails before ${plant.what}: ${why}`);
+  if (!plant.expectedError.test(why)) return red(scene, `${plant.what}, and the judge says another thing: ${why}`);
   return { kind: "green" };
 }
 
 function red(scene: Scene, why: string): Outcome {
-  return { kind: "red", why, logs: scene.tails(LOG_LINES) };
+  return { kind: "red", why, logs: scene.logTails(LOG_LINES) };
 }
 
 function describe(error: unknown): string {

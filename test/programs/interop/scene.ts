@@ -53,9 +53,9 @@ export type SceneOptions = {
 
 export class Scene extends Servers {
   /** A key that no server accepts. */
-  readonly stranger: Key;
+  readonly unknownKey: Key;
   /** True once the fault has been injected. */
-  planted = false;
+  faultInjected = false;
   readonly #options: SceneOptions;
   readonly #setups: Setup[];
   readonly #clients = new Map<Running, string>();
@@ -67,7 +67,7 @@ export class Scene extends Servers {
   constructor(options: SceneOptions) {
     super(options.place);
     this.#options = options;
-    this.stranger = this.newKey("stranger");
+    this.unknownKey = this.newKey("stranger");
     const all = Array.from(options.cluster, (_, at) => at + 1);
     this.#setups = all.map((node) => ({
       role: roleOf(options.cluster[node - 1] ?? "s"),
@@ -85,7 +85,7 @@ export class Scene extends Servers {
     return this.#setups.map((_, at) => at + 1);
   }
   /** Returns the host number of a scripted peer, which a row can add to the servers' peer lists. */
-  hand(at = 0): number {
+  scriptedPeerNumber(at = 0): number {
     return HAND + at;
   }
   hosts(...nodes: readonly number[]): readonly string[] {
@@ -98,14 +98,14 @@ export class Scene extends Servers {
     this.#setups.forEach((setup, at) => change(setup, at + 1));
   }
   /** Empties every peer list, so that the servers are isolated from each other. */
-  apart(): void {
+  isolateServers(): void {
     this.setupAll((setup) => (setup.peers = []));
   }
   override rootOf(node: number, key = "site"): string {
     return this.path(`server-${node}`, "images", key);
   }
   /** Returns the directory in which a server stores the image at `path`. */
-  folderOf(node: number, path: string): string {
+  imageDirectoryOf(node: number, path: string): string {
     const [key = "", ...rest] = path.split("/").slice(1);
     return join(this.rootOf(node, key), ...rest);
   }
@@ -117,10 +117,10 @@ export class Scene extends Servers {
   }
 
   /** Marks a named checkpoint in a row, and injects the fault if it is scheduled for this checkpoint. */
-  async at(point: string): Promise<void> {
+  async checkpoint(point: string): Promise<void> {
     const { plant } = this.#options;
-    if (plant === null || plant.at !== point || this.planted) return;
-    this.planted = true;
+    if (plant === null || plant.at !== point || this.faultInjected) return;
+    this.faultInjected = true;
     await plant.act(this);
   }
 
@@ -148,20 +148,20 @@ export class Scene extends Servers {
       hostname,
     });
     if (this.#dead) wrong("the row has ended");
-    await this.run(node, [...words, ...options], { cwd: this.folder, group: true });
+    await this.run(node, [...words, ...options], { cwd: this.directory, group: true });
   }
 
   /** Starts the given servers, or all servers by default. */
   async startAll(nodes: readonly number[] = this.all): Promise<void> {
-    await this.at("configured");
+    await this.checkpoint("configured");
     await Promise.all(nodes.map((node) => this.start(node)));
   }
 
   /** Starts all servers, appends an image through `entry`, and waits until every server has it. */
-  async startWith(path: string, content: Tree, entry = 1): Promise<void> {
+  async startWithImage(path: string, content: Tree, entry = 1): Promise<void> {
     await this.startAll();
     await this.upload("append", content, path, this.hosts(entry));
-    await this.haveAll(path, content);
+    await this.waitForImage(path, content);
   }
 
   override async stop(node: number, signal: NodeJS.Signals = "SIGKILL"): Promise<number | null> {
@@ -186,7 +186,7 @@ export class Scene extends Servers {
       hosts,
       key: key === null ? null : key.file,
       port: this.port,
-      dir: this.folder,
+      dir: this.directory,
     });
     // Hide the developer's own key and editor settings from the client.
     const nothing = {
@@ -196,8 +196,8 @@ export class Scene extends Servers {
       EDITOR: undefined,
     };
     if (this.#dead) wrong("the row has ended");
-    const env = { ...process.env, ...nothing, HOME: this.folder, ...more.env };
-    const running = start(words, { env, cwd: this.folder, group: true });
+    const env = { ...process.env, ...nothing, HOME: this.directory, ...more.env };
+    const running = start(words, { env, cwd: this.directory, group: true });
     this.#clients.set(running, `client ${command} ${options.join(" ")}`);
     return running;
   }
@@ -221,10 +221,10 @@ export class Scene extends Servers {
 
   /** Like `sync`, but fails the row unless the client exits with status 0. */
   async upload(...args: Parameters<Scene["sync"]>): Promise<void> {
-    this.ends(await this.sync(...args), 0);
+    this.expectStatus(await this.sync(...args), 0);
   }
 
-  ends({ status, stderr }: Ended, expected: number): void {
+  expectStatus({ status, stderr }: Ended, expected: number): void {
     if (status !== expected)
       wrong(`the client ended with ${status}, not with ${expected}: ${stderr.trim().slice(-600)}`);
   }
@@ -237,32 +237,32 @@ export class Scene extends Servers {
     matter: () => string | null | Promise<string | null>,
     waitMs?: number,
   ): Promise<void> {
-    const patience = waitMs ?? (this.planted ? PLANTED_WAIT_MS : WAIT_MS);
+    const patience = waitMs ?? (this.faultInjected ? PLANTED_WAIT_MS : WAIT_MS);
     const deadline = performance.now() + patience;
     for (;;) {
       const left = await matter();
       if (left === null) return;
-      this.alive();
+      this.assertAlive();
       if (performance.now() > deadline) wrong(`not in ${patience} ms: ${what}: ${left}`);
       await pause(POLL_MS);
     }
   }
 
   /** Waits until these servers have the tree at `path`, with its state file and index. */
-  async haveAll(
+  async waitForImage(
     path: string,
     content: Tree,
     nodes: readonly number[] = this.all,
     waitMs?: number,
   ): Promise<void> {
     for (const node of nodes)
-      await this.until(`server ${node} has ${path}`, () => this.lacks(node, path, content), waitMs);
+      await this.until(`server ${node} has ${path}`, () => this.findMismatch(node, path, content), waitMs);
   }
 
-  lacks(node: number, path: string, content: Tree): string | null {
+  findMismatch(node: number, path: string, content: Tree): string | null {
     const { masterKeys, namedKeys } = this.setup(node);
     const keys = [...masterKeys, ...Object.values(namedKeys).flat()];
-    return lacks(this.dbOf(node), this.folderOf(node, path), path, content, keys);
+    return lacks(this.dbOf(node), this.imageDirectoryOf(node, path), path, content, keys);
   }
 
   /** Reads from the status page how many payload bytes a server has fetched or served. Only our build reports this. */
@@ -286,7 +286,7 @@ export class Scene extends Servers {
   }
 
   /** Returns the last lines of every client and server log, for diagnosing a failure. */
-  tails(lines: number): string {
+  logTails(lines: number): string {
     const clients = [...this.#clients].map(
       ([client, name]) => `${name}, status ${client.end()}:\n${client.log()}`,
     );

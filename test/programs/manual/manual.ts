@@ -90,14 +90,14 @@ function partsOf(after: string): {
 
 /** Converts a two-column table to roff. The second column may continue on the following lines. */
 function rows(lines: readonly string[], pattern: RegExp): readonly string[] {
-  const found: { readonly name: string; means: string }[] = [];
+  const found: { readonly name: string; meaning: string }[] = [];
   for (const line of lines) {
     const [, name, means] = pattern.exec(line) ?? [];
     const last = found.at(-1);
-    if (name !== undefined && means !== undefined) found.push({ name, means });
-    else if (last !== undefined) last.means += ` ${line.trim()}`;
+    if (name !== undefined && means !== undefined) found.push({ name, meaning: means });
+    else if (last !== undefined) last.meaning += ` ${line.trim()}`;
   }
-  return found.flatMap(({ name, means }) => [".TP", `\\fB${escape(name)}\\fR`, escape(`${capital(means)}.`)]);
+  return found.flatMap(({ name, meaning: means }) => [".TP", `\\fB${escape(name)}\\fR`, escape(`${capital(means)}.`)]);
 }
 
 function commandLines({ name, about }: Table): readonly string[] {

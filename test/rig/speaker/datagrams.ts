@@ -16,7 +16,7 @@ export class Datagrams {
   received = 0;
   longest = 0;
   /** The first `HEARD_MAX` packets received. */
-  readonly heard: { readonly from: string; readonly bytes: Buffer }[] = [];
+  readonly packets: { readonly from: string; readonly bytes: Buffer }[] = [];
   readonly #socket: Socket = createSocket("udp4");
   readonly #port: number;
 
@@ -25,7 +25,7 @@ export class Datagrams {
     this.#socket.on("message", (bytes, { address }) => {
       this.received += bytes.length;
       this.longest = Math.max(this.longest, bytes.length);
-      if (this.heard.length < HEARD_MAX) this.heard.push({ from: address, bytes });
+      if (this.packets.length < HEARD_MAX) this.packets.push({ from: address, bytes });
     });
   }
 
@@ -41,7 +41,7 @@ export class Datagrams {
     return new Promise((done) => this.#socket.send(bytes, this.#port, to, () => done()));
   }
 
-  say(to: string, machine: string, gossip: Gossip): Promise<void> {
+  sendGossip(to: string, machine: string, gossip: Gossip): Promise<void> {
     return this.send(to, packetOf(machine, gossip));
   }
 

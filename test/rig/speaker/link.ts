@@ -31,8 +31,8 @@ export type UploadType = "AppendDir" | "ReplaceDir";
 export class Link {
   readonly socket: WebSocket;
   /** The notifications and requests received from the other side, in order of arrival. */
-  readonly notices: Said[] = [];
-  readonly asked: Said[] = [];
+  readonly notifications: Said[] = [];
+  readonly requests: Said[] = [];
   reply: Replier;
   closed = false;
   readonly #waiting = new Map<number, (answer: Answer | null) => void>();
@@ -66,7 +66,7 @@ export class Link {
   }
 
   /** Sends a request. Resolves to null if it times out or the connection closes. */
-  ask(type: string, members: Members, waitMs = ANSWER_MS): Promise<Answer | null> {
+  request(type: string, members: Members, waitMs = ANSWER_MS): Promise<Answer | null> {
     if (this.closed) return Promise.resolve(null);
     const id = this.#waiting.size + 1;
     this.socket.send(requestOf(type, members, id));
@@ -78,14 +78,14 @@ export class Link {
 
   /** Sends an upload request. Returns "accepted", the rejection reason, "error", or null if there is no response. */
   async offer(type: UploadType, signed: Signed, waitMs = ANSWER_MS): Promise<string | null> {
-    const answer = await this.ask(type, uploadOf(type, signed), waitMs);
+    const answer = await this.request(type, uploadOf(type, signed), waitMs);
     if (answer?.kind !== "response") return answer?.kind ?? null;
     return answer.fields.get("accepted") === true ? "accepted" : String(answer.fields.get("reject_reason"));
   }
 
   /** Fetches the current uploads of a base directory. Returns an empty list if there is no response. */
   async listing(path: string): Promise<readonly Signed[]> {
-    const answer = await this.ask("GetBaseDir", { path });
+    const answer = await this.request("GetBaseDir", { path });
     return [...asMap(answer?.kind === "response" && answer.fields.get("dirs"))].map(([name, state]) => {
       const signings = asArray(asMap(state).get("signatures")).map(asArray);
       return {
@@ -101,8 +101,8 @@ export class Link {
    * Confirms that the server has processed all earlier messages, by sending a request after them. Returns "answered" if
    * it responds, "ended" if it has closed the connection, and null (inconclusive) on timeout.
    */
-  async heard(): Promise<"answered" | "ended" | null> {
-    if ((await this.ask("GetBaseDir", { path: "/site" }, HEARD_MS)) !== null) return "answered";
+  async barrier(): Promise<"answered" | "ended" | null> {
+    if ((await this.request("GetBaseDir", { path: "/site" }, HEARD_MS)) !== null) return "answered";
     return this.closed ? "ended" : null;
   }
 
@@ -113,13 +113,13 @@ export class Link {
   async #receive(bytes: Buffer): Promise<void> {
     const [kind, name, third, fourth] = asArray(decode(bytes));
     const [type, fields] = [String(name), asMap(kind === 0 ? third : fourth)];
-    if (kind === 0) this.notices.push({ type, fields });
+    if (kind === 0) this.notifications.push({ type, fields });
     if (kind === 2)
       this.#waiting.get(Number(third))?.(
         type === "Error" ? { kind: "error", text: String(fourth) } : { kind: "response", fields },
       );
     if (kind !== 1) return;
-    this.asked.push({ type, fields });
+    this.requests.push({ type, fields });
     const reply = await this.reply(type, fields);
     if (reply !== null)
       this.socket.send(

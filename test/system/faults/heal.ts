@@ -26,7 +26,7 @@ const LOG_SHOWN = 600;
 const PATIENCE_MS = 45_000;
 const LOOK_MS = 1_000;
 
-type Way = { healed: Healed; readonly told: string[]; readonly wrong: string[] };
+type Way = { healed: Healed; readonly reports: string[]; readonly wrong: string[] };
 
 /**
  * Recovers the scenario, then cuts the power to check that everything acknowledged is on disk and not only in memory.
@@ -34,7 +34,7 @@ type Way = { healed: Healed; readonly told: string[]; readonly wrong: string[] }
 export async function heal(scene: Scene, story: Story, host: number, played: Played): Promise<Outcome> {
   const { disk, own, server } = played;
   const status = server.status();
-  const way: Way = { healed: "never", told: [...played.reports], wrong: [] };
+  const way: Way = { healed: "never", reports: [...played.reports], wrong: [] };
   if (status !== null && !DOCUMENTED.includes(status))
     way.wrong.push(`ended with ${status}: ${server.log().slice(-LOG_SHOWN)}`);
   await tryAll(scene, story, host, played, way);
@@ -42,7 +42,7 @@ export async function heal(scene: Scene, story: Story, host: number, played: Pla
   disk.cut("lost");
   const before = check(disk.root);
   const after = await startAgain(scene, disk, own, host, before);
-  const wrong = violations(scene, story, { before, after, again: after, reports: way.told });
+  const wrong = violations(scene, story, { before, after, again: after, reports: way.reports });
   if (way.healed === "never") way.wrong.push(`does not heal: ${JSON.stringify(after)}`);
   return { status, healed: way.healed, wrong: [...way.wrong, ...wrong, ...strangers(disk.root)] };
 }
@@ -57,7 +57,7 @@ async function tryAll(
   /** Returns true if the scenario has completed. Also records any acknowledged upload that has been lost. */
   const done = (): boolean => {
     const seen = check(disk.root).paths[story.path] ?? NOTHING;
-    way.wrong.push(...losses(scene.images, seen, way.told));
+    way.wrong.push(...losses(scene.images, seen, way.reports));
     return isDone(scene.images, story, check(disk.root));
   };
   if (!server.hasEnded()) {
@@ -73,8 +73,8 @@ async function tryAll(
       if (server.hasEnded()) break;
     }
     way.healed = "after a second attempt";
-    if (story.ask !== null && !server.hasEnded() && !way.told.includes("received")) {
-      way.told.push(...(await story.ask(scene, server, disk.root)));
+    if (story.retry !== null && !server.hasEnded() && !way.reports.includes("received")) {
+      way.reports.push(...(await story.retry(scene, server, disk.root)));
       if (done()) return;
     }
     await server.stop("SIGTERM");
@@ -85,7 +85,7 @@ async function tryAll(
     await rest(disk.root);
     way.healed = "after a restart";
     if (done()) return;
-    way.told.push(...(await (story.ask ?? story.act)(scene, next, disk.root)));
+    way.reports.push(...(await (story.retry ?? story.act)(scene, next, disk.root)));
     way.healed = done() ? "after a restart and a second attempt" : "never";
   } finally {
     await next.stop("SIGTERM");

@@ -13,12 +13,12 @@ export const CRYPT_NAME_BYTES_MAX = 175;
 
 export type Mounts = {
   /** Mounts a case-insensitive file system at `at`. */
-  fold(at: string): void;
+  mountCaseInsensitive(at: string): void;
   /** Mounts gocryptfs at `at`. It accepts only short names, because it encrypts them. */
-  crypt(at: string): void;
+  mountGocryptfs(at: string): void;
   /** Mounts NTFS at `at`, case-insensitive as on Windows. */
-  ntfs(at: string): void;
-  end(): void;
+  mountNtfs(at: string): void;
+  unmountAll(): void;
 };
 
 /**
@@ -40,7 +40,7 @@ export function createMounts(folder: string): Mounts {
     mounted.push(at);
   };
   return {
-    fold(at) {
+    mountCaseInsensitive(at) {
       const own = below("fold");
       const program = join(own, "foldfs");
       const flags = ["-Wall", "-Werror", "-D_FILE_OFFSET_BITS=64", "-I/usr/include/fuse3"];
@@ -48,19 +48,19 @@ export function createMounts(folder: string): Mounts {
       mkdirSync(join(own, "below"));
       mount(at, program, join(own, "below"), at);
     },
-    crypt(at) {
+    mountGocryptfs(at) {
       const own = below("crypt");
       const secret = ["-q", "-extpass", "echo secret"];
       execFileSync("gocryptfs", ["-init", "-scryptn", "10", ...secret, own], { stdio: "pipe" });
       mount(at, "gocryptfs", "-longnames=false", "-nosyslog", ...secret, own, at);
     },
-    ntfs(at) {
+    mountNtfs(at) {
       const image = join(below("ntfs"), "image");
       execFileSync("truncate", ["-s", "32m", image]);
       execFileSync("mkntfs", ["-F", "-q", image], { stdio: "pipe" });
       mount(at, "lowntfs-3g", "-o", "ignore_case", image, at);
     },
-    end() {
+    unmountAll() {
       for (const at of mounted.splice(0)) spawnSync("umount", ["-l", at]);
     },
   };

@@ -36,7 +36,7 @@ beforeEach(async () => {
 });
 afterEach(async () => {
   for (const each of ALL) await rig.stop(each).catch(() => null);
-  mounts.end();
+  mounts.unmountAll();
   await rig.close();
 });
 
@@ -65,15 +65,15 @@ const contentOf = (server: number, path: string, key = "site") => {
 };
 
 test("real case-insensitive and short-name file systems behave like the simulated disk", async () => {
-  mounts.fold(rig.path("folds"));
-  mounts.crypt(rig.path("shortens"));
+  mounts.mountCaseInsensitive(rig.path("folds"));
+  mounts.mountGocryptfs(rig.path("shortens"));
   const fs = await createFileSystem();
   expectFolds(fs, rig.path("folds") as RootName);
   expectShort(fs, rig.path("shortens") as RootName, CRYPT_NAME_BYTES_MAX);
 });
 
 test("refuses syncfs on a FUSE file system, where it would not reach the disk", async () => {
-  mounts.crypt(rig.path("crypt"));
+  mounts.mountGocryptfs(rig.path("crypt"));
   const fs = await createFileSystem();
   const dir = fs.perform({ call: "root", root: rig.path("crypt") as RootName, isPinned: false }) as Handle;
   expect(() => fs.perform({ call: "sync_file_system", dir })).toThrow(/ENOTSUP/);
@@ -83,7 +83,7 @@ test("refuses syncfs on a FUSE file system, where it would not reach the disk", 
 test("BI19 BF10 rejects and reports names that collide on a case-insensitive file system, while other servers store the image", async () => {
   for (const each of ALL) rig.configure(each, ALL, { plain: {} });
   const images = rig.rootOf(3);
-  mounts.fold(images);
+  mounts.mountCaseInsensitive(images);
   for (const each of ALL) await rig.start(each);
 
   const first = await upload({ README: "first", same: "same" }, "/site/app", 1);
@@ -146,7 +146,7 @@ test("BF10 rejects and reports a name that is too long for the file system, whil
   const [fits, long] = [CRYPT_NAME_BYTES_MAX, CRYPT_NAME_BYTES_MAX + 1].map((length) => "n".repeat(length));
   for (const each of ALL) rig.configure(each, ALL);
   const images = rig.rootOf(3);
-  mounts.crypt(images);
+  mounts.mountGocryptfs(images);
   for (const each of ALL) await rig.start(each);
   const before = snapshot(images);
 
@@ -180,7 +180,7 @@ test("BF10 rejects and reports a name that is too long for the file system, whil
 test("BF10 refuses to start on NTFS, which has no atomic rename exchange, and leaves the directory untouched", async () => {
   rig.configure(3, [3]);
   const images = rig.rootOf(3);
-  mounts.ntfs(images);
+  mounts.mountNtfs(images);
   mkdirSync(`${images}/Own`);
   writeFileSync(`${images}/Own/README`, "own");
   expect(readFileSync(`${images}/own/readme`, "utf8")).toBe("own"); // Confirm that the mount is case-insensitive.

@@ -34,9 +34,9 @@ export type Realm = {
   readonly read: readonly string[];
 };
 export type Judgement = {
-  readonly complaints: readonly string[];
+  readonly violations: readonly string[];
   /** Number of calls that opened or modified something in the server's own directories. */
-  readonly judged: number;
+  readonly checkedCalls: number;
 };
 
 export function judge(trace: string, realm: Realm): Judgement {
@@ -55,7 +55,7 @@ export function judge(trace: string, realm: Realm): Judgement {
     if (wrong !== null) complaints.push(`${wrong}: ${line}`);
     if (!LOOKING.has(call) && realm.own.some((root) => line.includes(root))) judged += 1;
   }
-  return { complaints, judged };
+  return { violations: complaints, checkedCalls: judged };
 }
 
 function complaintOf(

@@ -105,7 +105,7 @@ test("a server stays inside its own directories and never follows symlinks in th
   // covers them.
   const calls = readFileSync(trace, "utf8").split("\n");
   const seen = calls.filter((call) => !call.includes(`${PROGRAM}/dist/cache`)).join("\n");
-  const { complaints, judged } = judge(seen, realm());
+  const { violations: complaints, checkedCalls: judged } = judge(seen, realm());
   process.stdout.write(`${judged} calls in its own directories, ${complaints.length} complaints\n`);
   expect(complaints).toEqual([]);
   expect(judged).toBeGreaterThan(CALLS_MIN);
@@ -115,7 +115,7 @@ test("a server stays inside its own directories and never follows symlinks in th
     own: [base = ""],
     read,
   } = realm();
-  expect(judge(seen, { own: [base], read }).complaints.length).toBeGreaterThan(0);
+  expect(judge(seen, { own: [base], read }).violations.length).toBeGreaterThan(0);
 });
 
 /**
@@ -194,7 +194,7 @@ test.each(FORBIDDEN)("the checker detects an attempt to %s", (_, complaint, pyth
     program,
   ];
   expect(spawnSync("strace", args, { encoding: "utf8" }).stderr).toBe("");
-  const { complaints } = judge(readFileSync(trace, "utf8"), {
+  const { violations: complaints } = judge(readFileSync(trace, "utf8"), {
     own: [site, database],
     database,
     read: SYSTEM,

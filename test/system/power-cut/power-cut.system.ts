@@ -71,7 +71,7 @@ test("the scenarios together cover the minimum number of power cuts", () => {
 });
 
 test("detects a lost upload when sync calls are disabled", { timeout: 300_000 }, async () => {
-  const library = buildNoSync(scene.folder);
+  const library = buildNoSync(scene.directory);
   for (const story of STORIES.filter(({ name }) => name === "upload" || name === "replace")) {
     const { told, wrong } = await tell(story, 1, "lost", null, library);
     expect(told.reports).toContain("received");

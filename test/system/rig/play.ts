@@ -83,10 +83,10 @@ export async function startAgain(
   before: Seen,
 ): Promise<Seen> {
   const text = JSON.stringify(before);
-  if (scene.steady.has(text)) return before;
+  if (scene.stableStates.has(text)) return before;
   const after = await startAlone(scene, disk, own, host);
   const finished =
     before.left.length === 0 && Object.values(before.paths).every(({ promised }) => promised === null);
-  if (finished && JSON.stringify(after) === text) scene.steady.add(text);
+  if (finished && JSON.stringify(after) === text) scene.stableStates.add(text);
   return after;
 }

@@ -32,22 +32,22 @@ export const CANARY = "not ours";
 export type Images = { readonly old: string; readonly young: string; readonly beside: string };
 
 export class Scene {
-  readonly folder: string;
+  readonly directory: string;
   readonly keyFile: string;
   readonly publicKey: string;
   readonly net: string;
   readonly port: number;
   readonly images: Images;
   /** Serialised disk states that a restart is known to leave unchanged. */
-  readonly steady = new Set<string>();
+  readonly stableStates = new Set<string>();
 
   private constructor(net: string, port: number) {
     this.net = net;
     this.port = port;
-    this.folder = mkdtempSync(join(tmpdir(), "ciruela-rig-"));
+    this.directory = mkdtempSync(join(tmpdir(), "ciruela-rig-"));
     const keys = newKeyPair("test");
     this.publicKey = keys.public;
-    this.keyFile = join(this.folder, "key");
+    this.keyFile = join(this.directory, "key");
     writeFileSync(this.keyFile, keys.private, { mode: 0o600 });
     const same = "the same in both ".repeat(3_000);
     plant(this.tree("old"), { same, changes: "before", gone: "gone" });
@@ -69,12 +69,12 @@ export class Scene {
   }
 
   tree(name: string): string {
-    return join(this.folder, name);
+    return join(this.directory, name);
   }
 
   /** Mounts a fresh copy of an initial disk in a new directory. */
   mount(start: Start): { readonly disk: Disk; readonly own: string } {
-    const own = mkdtempSync(join(this.folder, "run-"));
+    const own = mkdtempSync(join(this.directory, "run-"));
     return { disk: mountCopy(this.imageOf(start), own), own };
   }
 
@@ -86,11 +86,11 @@ export class Scene {
   }
 
   close(): void {
-    rmSync(this.folder, { recursive: true, force: true });
+    rmSync(this.directory, { recursive: true, force: true });
   }
 
   /** Returns the path of the disk image file for an initial state. */
   imageOf(start: Start): string {
-    return join(this.folder, `${start}.img`);
+    return join(this.directory, `${start}.img`);
   }
 }

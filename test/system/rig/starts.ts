@@ -36,10 +36,10 @@ export async function makeScene(net: string): Promise<Scene> {
 async function makeBase(scene: Scene): Promise<void> {
   const file = scene.imageOf("base");
   makeImage(file);
-  const disk = mountImage(file, join(scene.folder, "base"));
+  const disk = mountImage(file, join(scene.directory, "base"));
   for (const each of ["db", "site", "canary"]) mkdirSync(join(disk.root, each));
   writeFileSync(join(disk.root, "canary/file"), CANARY);
-  const server = scene.server(disk, join(scene.folder, "base-config"), 250, "", null);
+  const server = scene.server(disk, join(scene.directory, "base-config"), 250, "", null);
   if (!(await server.listens())) throw new Error(server.log());
   for (const [tree, path] of [
     ["old", "/site/current"],

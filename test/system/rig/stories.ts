@@ -28,7 +28,7 @@ export type Story = {
   /** Runs the scenario until the disk is idle or the server exits, and returns the client's reports. */
   readonly act: Act;
   /** Repeats the client's upload after a failure. Null if the scenario has no client. */
-  readonly ask: Act | null;
+  readonly retry: Act | null;
 };
 type Act = (scene: Scene, server: Server, root: string) => Promise<readonly string[]>;
 
@@ -56,7 +56,7 @@ const starting = (name: Story["name"], start: Start, ends: string, ask: Act | nu
     if (name === "start_upload") await written(root, "transfer", counted, () => server.hasEnded());
     return [];
   },
-  ask,
+  retry: ask,
 });
 
 const append: Act = (scene, server, root) =>
@@ -72,7 +72,7 @@ export const STORIES: readonly Story[] = [
     from: "listening",
     yaml: "",
     act: append,
-    ask: append,
+    retry: append,
   },
   {
     name: "replace",
@@ -81,7 +81,7 @@ export const STORIES: readonly Story[] = [
     from: "listening",
     yaml: "",
     act: replace,
-    ask: replace,
+    retry: replace,
   },
   {
     name: "removal",
@@ -93,7 +93,7 @@ export const STORIES: readonly Story[] = [
       await untilGone(server, root, STATE);
       return [];
     },
-    ask: null,
+    retry: null,
   },
   starting("start", "base", PROMISE, null),
   starting("start_old", "old_layout", PROMISE, null),

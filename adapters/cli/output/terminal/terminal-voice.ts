@@ -196,7 +196,7 @@ export function createTerminalVoice(options: TerminalOptions): Voice {
     data: (line) => write(stdout, line === null ? [] : [line]),
     bytes: (bytes) => stdout.write(bytes),
     note,
-    trouble(reason, message, { winner } = {}) {
+    error(reason, message, { winner } = {}) {
       errors.push({
         reason,
         message: winner === undefined ? message : message.replaceAll(winner, shortId(winner)),
